@@ -166,7 +166,7 @@ async fn write(raft: &Raft, writes: Vec<RequestedWrite>, key: Option<&str>) -> R
             ..Origin::default()
         },
     };
-    let Planned::Batched(item, _) = draft.plan_request(&request) else {
+    let Planned::Batched(item, _) = draft.plan(&request) else {
         return Err("it does not come to an entry".into());
     };
     let batch = Command::Batch(Batch {

@@ -147,7 +147,7 @@ pub fn differences(now: &Machine, then: &BTreeMap<ObjectId, Arc<str>>) -> Vec<Di
     let ids = now.all_objects().map(|(id, _)| id);
     let ids: BTreeSet<&ObjectId> = ids.chain(then.keys()).collect();
     let ids = ids.into_iter();
-    let ids = ids.filter(|id| !id.stored_kind().is_operational());
+    let ids = ids.filter(|id| !id.kind().is_operational());
     let both = ids.map(|id| Difference {
         object: id.clone(),
         now: (now.object(id)).map(|object| (object.version, object.value.clone())),

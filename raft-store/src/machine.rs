@@ -393,7 +393,7 @@ impl Machine {
         for write in writes {
             let previous = self.put_object(version, origin, &write);
             // These records have no history, so no audit, webhook or undo meets them, and they displace no change.
-            if write.object.stored_kind() != Kind::AppliedFile {
+            if write.object.kind() != Kind::AppliedFile {
                 changes.push(Change {
                     object: write.object.clone(),
                     version,
@@ -440,12 +440,12 @@ impl Machine {
         let before = old.as_ref().map(|object| &*object.value);
         self.derive(id, before, write.value.as_deref());
         self.note_large(id, write.value.as_ref());
-        if id.stored_kind() == Kind::Flag {
+        if id.kind() == Kind::Flag {
             self.flags =
                 self.flags + usize::from(write.value.is_some()) - usize::from(old.is_some());
             self.note_creation(write, origin, old.is_none());
         }
-        if id.stored_kind() == Kind::Environment
+        if id.kind() == Kind::Environment
             && let Ok(environment) = EnvironmentKey::try_from(id.key())
         {
             if write.value.is_none() {
@@ -651,7 +651,7 @@ impl Machine {
 
     /// The objects of one kind (in one environment, for scoped kinds), in key order, from the key
     /// after `after` on.
-    pub fn objects_of<'a>(
+    pub fn objects<'a>(
         &'a self,
         kind: Kind,
         environment: Option<&'a EnvironmentKey>,
@@ -662,21 +662,17 @@ impl Machine {
         let begin = start.clone();
         self.objects
             .range(start..)
-            .take_while(move |(id, _)| id.stored_kind() == kind && id.environment() == environment)
+            .take_while(move |(id, _)| id.kind() == kind && id.environment() == environment)
             .filter(move |(id, _)| !(skip && **id == begin))
     }
 
     /// How many objects of a kind there are, in all environments.
-    pub fn count_of(&self, kind: Kind) -> usize {
+    pub fn count(&self, kind: Kind) -> usize {
         match kind {
             Kind::Environment => self.environments.len(),
             Kind::Flag => self.flags,
             Kind::Token => self.tokens.len(),
-            kind => self
-                .objects
-                .keys()
-                .filter(|id| id.stored_kind() == kind)
-                .count(),
+            kind => self.objects.keys().filter(|id| id.kind() == kind).count(),
         }
     }
 

@@ -165,7 +165,7 @@ impl Draft {
     }
 
     /// Decides one change set.
-    pub fn plan_request(&mut self, request: &Request) -> Planned {
+    pub fn plan(&mut self, request: &Request) -> Planned {
         if request.writes.iter().any(|write| self.is_touched(write)) {
             return Planned::Later;
         }
@@ -266,14 +266,14 @@ impl Draft {
 
     /// Whether the batch already decided something about this object.
     fn is_touched(&self, asked: &RequestedWrite) -> bool {
-        match (asked.object.stored_kind(), &asked.operation) {
+        match (asked.object.kind(), &asked.operation) {
             // Judged by the batch so far, so that all writes of one token fit into a batch.
             (_, Operation::Rely) => false,
             // Which tokens there may be depends on which there are.
             (Kind::Token, _) => {
                 let mut tokens = self.touched.range(tokens::any()..);
                 let first = tokens.next();
-                first.is_some_and(|object| object.stored_kind() == Kind::Token)
+                first.is_some_and(|object| object.kind() == Kind::Token)
             }
             _ => self.touched.contains(&asked.object),
         }
@@ -342,7 +342,7 @@ impl Draft {
         let mut changes = request.changes();
         if let (Some(write), None) = (changes.next(), changes.next())
             && let Operation::Pending(action) = &write.operation
-            && write.object.stored_kind() == Kind::Pending
+            && write.object.kind() == Kind::Pending
         {
             return pending::decide(self, &request.origin, write, action);
         }
@@ -498,7 +498,7 @@ impl Draft {
                 Some(compact_json(text).map_err(invalid)?.into())
             }
             // A record may have been invalidated since it was read.
-            Operation::Delete if found.is_none() && object.stored_kind() != Kind::AppliedFile => {
+            Operation::Delete if found.is_none() && object.kind() != Kind::AppliedFile => {
                 return Err(Refusal::NotFound {
                     object: object.clone(),
                 });
@@ -607,8 +607,8 @@ impl Draft {
             faults,
         };
         let check_value =
-            || (object.stored_kind().spec().check_value)(object.key(), value).map_err(invalid);
-        match object.stored_kind() {
+            || (object.kind().spec().check_value)(object.key(), value).map_err(invalid);
+        match object.kind() {
             Kind::Flag => {
                 let config = parse_flag(object.key(), value).map_err(invalid)?;
                 config.check_within(limits).map_err(invalid)?;
@@ -679,8 +679,8 @@ impl Draft {
             (Kind::Environment, "environments", limits.environments_max),
             (Kind::Token, "tokens", tokens::COUNT_MAX),
         ] {
-            let count = next.count_of(kind);
-            if count > max && count > self.machine.count_of(kind) {
+            let count = next.count(kind);
+            if count > max && count > self.machine.count(kind) {
                 let (what, max) = (what.into(), max as u64);
                 return Err(Refusal::Quota { what, max });
             }
@@ -698,7 +698,7 @@ impl Draft {
     ) -> Result<(), Refusal> {
         for write in &decided.writes {
             // A flag can be a prerequisite before it has a policy: a restore goes back to that.
-            if restores && write.object.stored_kind() == Kind::Policy {
+            if restores && write.object.kind() == Kind::Policy {
                 continue;
             }
             let users = users_left(&self.machine, next, write);
@@ -784,7 +784,7 @@ impl Decided {
     fn implied(&self) -> impl Iterator<Item = &ObjectId> {
         let objects = self.writes.iter().map(|write| &write.object);
         objects.filter(|object| {
-            let kind = object.stored_kind();
+            let kind = object.kind();
             self.is_action
                 || kind == Kind::Policy && !self.index.contains_key(object)
                 || matches!(
@@ -820,7 +820,7 @@ impl Decided {
         self.writes
             .iter()
             .map(|write| &write.object)
-            .filter(|object| object.stored_kind() == Kind::Experiment)
+            .filter(|object| object.kind() == Kind::Experiment)
     }
 
     /// The limits for compiling a state: they bound its policy when that is written here. A
@@ -880,7 +880,7 @@ fn flag_of(machine: &Machine, object: &ObjectId) -> Result<Flag, Refusal> {
 }
 
 fn check_shape(request: &Request, is_bounded: bool) -> Result<(), Refusal> {
-    let counted = written(request).filter(|object| object.stored_kind() != Kind::AppliedFile);
+    let counted = written(request).filter(|object| object.kind() != Kind::AppliedFile);
     if is_bounded && request.onto.is_none() && counted.count() > WRITES_MAX {
         return Err(Refusal::Quota {
             what: "writes in one change set".into(),

@@ -17,7 +17,7 @@ pub struct Erased {
 impl Erased {
     pub fn of(view: &Machine) -> Self {
         let mut erased = Self::default();
-        for (id, object) in view.objects_of(Kind::Erasure, None, None) {
+        for (id, object) in view.objects(Kind::Erasure, None, None) {
             // The planner accepts no other key.
             if let Ok(hash) = u64::from_str_radix(id.key(), 16) {
                 erased.until_ms.insert(hash, object.updated_ms);

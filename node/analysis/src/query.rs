@@ -345,7 +345,7 @@ impl Query {
             selection: None,
             erased: Erased::of(view),
             watermarks: view
-                .objects_of(Kind::Watermark, object.environment(), None)
+                .objects(Kind::Watermark, object.environment(), None)
                 .filter_map(|(id, _)| Some((id.key().to_owned(), view.watermark(id)?.time_ms())))
                 .collect(),
         }

@@ -23,13 +23,13 @@ pub fn outlasting(
         writes
             .iter()
             .map(|write| &write.object)
-            .filter(move |id| id.stored_kind() == kind)
+            .filter(move |id| id.kind() == kind)
     };
     let mut experiments = BTreeSet::from_iter(written(Kind::Experiment));
     if written(Kind::Metric).next().is_some() {
         let all = view
             .environments()
-            .flat_map(|key| view.objects_of(Kind::Experiment, Some(key), None));
+            .flat_map(|key| view.objects(Kind::Experiment, Some(key), None));
         experiments.extend(all.map(|(id, _)| id));
     }
     let mut found = Vec::new();

@@ -73,7 +73,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let raise = codec::encode(COMMAND_FORMAT, &Command::Raise(FEATURE_LEVEL))?;
     machine.apply(LogId { term: 1, index: 1 }, Entry::Command(&raise));
     let mut draft = Draft::on(&machine).unbounded();
-    if let Planned::Answered(outcome) = draft.plan_request(&request(values)) {
+    if let Planned::Answered(outcome) = draft.plan(&request(values)) {
         return Err(format!("{outcome:?}").into());
     }
     let editor = Editor {

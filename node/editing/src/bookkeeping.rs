@@ -15,7 +15,7 @@ pub fn is_put(before: &Machine, object: &ObjectId, text: &str) -> bool {
     let Some(old) = before.object(object).map(|found| &*found.value) else {
         return false;
     };
-    match object.stored_kind() {
+    match object.kind() {
         _ if old.len().max(text.len()) > LEN_MAX => false,
         Kind::Flag => match [old, text].map(Flag::parse) {
             [Ok(old), Ok(new)] => serve_alike(before, old, new),
@@ -38,7 +38,7 @@ pub(crate) fn is_write(before: &Machine, write: &RequestedWrite) -> bool {
 }
 
 pub(crate) fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
-    let mut applications = view.objects_of(Kind::Application, None, None);
+    let mut applications = view.objects(Kind::Application, None, None);
     let has_same_applications = old.tags == new.tags
         || applications.all(|(id, _)| {
             let application = stored::value(view, id);

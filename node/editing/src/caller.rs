@@ -72,7 +72,7 @@ impl Caller {
         if self.may_see(object) {
             return true;
         }
-        let is_several = object.stored_kind() == Kind::Pending
+        let is_several = object.kind() == Kind::Pending
             && PendingScope::of(object.key()) == PendingScope::Several;
         let change = value.filter(|_| is_several && self.may_see_flags());
         let change = change.and_then(|text| PendingChange::parse(text).ok());
@@ -90,7 +90,7 @@ impl Caller {
         let Self::Holder(token) = self else {
             return true;
         };
-        match (token.kind, object.stored_kind()) {
+        match (token.kind, object.kind()) {
             (TokenKind::Admin, _) => true,
             (TokenKind::Server | TokenKind::Browser, _) => false,
             (TokenKind::Writer, kind) if KindSpec::of(kind).is_admin_only() => false,
@@ -115,7 +115,7 @@ impl Caller {
         let Self::Holder(token) = self else {
             return true;
         };
-        match (token.kind, object.stored_kind()) {
+        match (token.kind, object.kind()) {
             (TokenKind::Admin, _) => true,
             (TokenKind::Server | TokenKind::Browser, _) => false,
             (TokenKind::Writer, Kind::AppliedFile) => {
@@ -145,7 +145,7 @@ impl Caller {
         value: Option<&str>,
     ) -> Option<String> {
         let object = &AppliedFile::subject_or_self(object);
-        let is_checked = match object.stored_kind() {
+        let is_checked = match object.kind() {
             Kind::Flag | Kind::Application => !self.has_limited_roles(),
             kind => kind == Kind::Setting,
         };
@@ -154,7 +154,7 @@ impl Caller {
         }
         let mut reached = view.reached_by(object, value).into_iter();
         let environment = reached.find(|key| !self.is_editor(key.as_str()))?;
-        Some(match object.stored_kind() {
+        Some(match object.kind() {
             Kind::Setting => format!(
                 "lower limits for subjects can fail evaluations in {environment}, so they need the editor role there"
             ),

@@ -45,7 +45,7 @@ pub struct Survey<'a> {
 impl Survey<'_> {
     /// The flags that have a reason to be removed, by key. Archived ones are left out.
     pub fn items(&self, filter: &FlagFilter) -> Vec<CleanupItem> {
-        let flags = self.view.objects_of(Kind::Flag, None, None);
+        let flags = self.view.objects(Kind::Flag, None, None);
         let items = flags.filter_map(|(id, _)| {
             let flag: Flag = document(self.view, id)?;
             (!flag.archived && filter.matches(&flag)).then(|| self.item(id.key(), flag))

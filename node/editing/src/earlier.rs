@@ -16,7 +16,7 @@ pub type Versioned = (Version, Arc<str>);
 
 /// Whether an object can decide what an environment serves. A flag does so while it has a policy there.
 pub fn concerns(object: &ObjectId, environment: &EnvironmentKey) -> bool {
-    match object.stored_kind() {
+    match object.kind() {
         Kind::Flag | Kind::Application => true,
         Kind::Setting => object.key() == Setting::Limits.as_str(),
         Kind::Environment => object.key() == environment.as_str(),
@@ -26,7 +26,7 @@ pub fn concerns(object: &ObjectId, environment: &EnvironmentKey) -> bool {
 
 /// Whether the undo of a period only names such an object, because writing it would change all environments.
 pub fn is_only_named(object: &ObjectId) -> bool {
-    matches!(object.stored_kind(), Kind::Application | Kind::Setting)
+    matches!(object.kind(), Kind::Application | Kind::Setting)
 }
 
 /// One policy as it was.

@@ -92,8 +92,8 @@ fn of_object(stored: &dyn Objects, object: &ObjectId) -> Vec<Finding> {
                 format!("{object} {pointer}{separator}{message} [{code}]"),
             );
             finding.environment = object.environment().map(ToString::to_string);
-            finding.flag = matches!(object.stored_kind(), Kind::Flag | Kind::Policy)
-                .then(|| object.key().into());
+            finding.flag =
+                matches!(object.kind(), Kind::Flag | Kind::Policy).then(|| object.key().into());
             finding
         },
     );
@@ -122,13 +122,13 @@ impl StoredWarnings {
             let kinds = KINDS.iter().filter(|spec| {
                 spec.exported && !spec.is_admin_only() && spec.kind.is_scoped() == scope.is_some()
             });
-            let objects = kinds.flat_map(|spec| view.objects_of(spec.kind, scope.as_ref(), None));
+            let objects = kinds.flat_map(|spec| view.objects(spec.kind, scope.as_ref(), None));
             let own = scope
                 .as_ref()
                 .map(|key| ObjectId::environment_object(key.shared()));
             let ids = objects
                 .map(|(id, _)| id)
-                .filter(|id| id.stored_kind() != Kind::Environment);
+                .filter(|id| id.kind() != Kind::Environment);
             ids.chain(&own).flat_map(|id| of_object(view, id)).collect()
         })
     }
@@ -213,7 +213,7 @@ pub fn releases(
 fn sum_up(finding: &mut Finding, view: &Machine, change: &PendingChange, obstacle: Obstacle) {
     let objects = Vec::from_iter(change.objects());
     if let [policy] = &objects[..]
-        && policy.stored_kind() == Kind::Policy
+        && policy.kind() == Kind::Policy
     {
         finding.flag = Some(policy.key().into());
         finding.environment = policy.environment().map(ToString::to_string);

@@ -30,7 +30,7 @@ pub(crate) fn omission(
     writes: &[RequestedWrite],
 ) -> Option<Warning> {
     let reaches_hidden = |write: &&RequestedWrite| {
-        let reached = match write.object.stored_kind() {
+        let reached = match write.object.kind() {
             Kind::Flag => view.served_by(&write.object),
             _ => view.environments().cloned().collect(),
         };
@@ -101,11 +101,7 @@ pub fn visible_refusal(
     let mut request = request.clone();
     request.origin.request = None;
     request.overrides_approval = true;
-    match Draft::on(&part)
-        .unbounded()
-        .at(now_ms)
-        .plan_request(&request)
-    {
+    match Draft::on(&part).unbounded().at(now_ms).plan(&request) {
         Planned::Answered(Outcome::Refused { refusal, .. }) => refusal,
         _ => vague,
     }

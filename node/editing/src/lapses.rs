@@ -64,7 +64,7 @@ fn command(view: &Machine, change: &PendingChange) -> Option<String> {
         return None;
     };
     let object = write.object()?;
-    if write.op != PendingOp::Put || object.stored_kind() != Kind::Policy {
+    if write.op != PendingOp::Put || object.kind() != Kind::Policy {
         return None;
     }
     let before = Policy::from_json(&write.before).ok()?;

@@ -56,7 +56,7 @@ impl<'a> Write<'a> {
 
     fn of_value(&self, after: &dyn Objects) -> Option<Vec<Warning>> {
         let key = self.object.key();
-        match (self.object.stored_kind(), self.object.environment()) {
+        match (self.object.kind(), self.object.environment()) {
             (Kind::Flag, _) => {
                 let config = flag_config(&key.parse().ok()?, self.value)?;
                 Some(
@@ -205,7 +205,7 @@ pub(crate) fn visible_to_browsers(flag: &str) -> Warning {
 pub fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(ObjectId, Arc<Object>)> {
     let retired = writes.iter().filter(|write| match &write.operation {
         Operation::Put(value) => {
-            write.object.stored_kind() == Kind::Flag
+            write.object.kind() == Kind::Flag
                 && (value.contains("archived") || value.contains("\\u"))
                 && before.object(&write.object).is_some()
                 && Flag::parse_stored(value).is_ok_and(|flag| flag.archived)
@@ -219,7 +219,7 @@ pub fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(ObjectId, Ar
 
 /// What archiving a flag, or deleting a policy or an experiment, leaves running. `previous` is the replaced value.
 pub fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<Warning> {
-    let messages = match (object.stored_kind(), after.object(object)) {
+    let messages = match (object.kind(), after.object(object)) {
         (Kind::Flag, Some(now)) => {
             let is_archived = |text| Flag::parse_stored(text).is_ok_and(|flag| flag.archived);
             let environments = after

@@ -322,7 +322,7 @@ impl PlannedChange<'_> {
         let views = [self.before, self.after];
         let keys = |kind| {
             self.before
-                .objects_of(kind, None, None)
+                .objects(kind, None, None)
                 .map(|(id, _)| id.key())
         };
         let tagged = Vec::from_iter(

@@ -22,7 +22,7 @@ pub fn of(view: &Machine, filter: &FlagFilter, audience: &Audience) -> FlagManif
         .as_ref()
         .map(|key| view.tagged_for(key));
     let flags = view
-        .objects_of(Kind::Flag, None, None)
+        .objects(Kind::Flag, None, None)
         .filter(|(id, _)| {
             is_tagged
                 .as_ref()

@@ -23,7 +23,7 @@ const LEN_MAX: usize = 1 << 10;
 /// Whether a stored object is a placeholder.
 pub fn is_stored(view: &Machine, history: &History, object: &ObjectId) -> io::Result<bool> {
     match view.object(object) {
-        Some(found) if object.stored_kind() == Kind::Policy && found.value.len() <= LEN_MAX => {
+        Some(found) if object.kind() == Kind::Policy && found.value.len() <= LEN_MAX => {
             Policy::parse(&found.value).map_or(Ok(false), |policy| {
                 was(view, history, object, &policy, found.version)
             })

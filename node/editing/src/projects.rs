@@ -81,7 +81,7 @@ struct Use<'a> {
 }
 
 fn use_in_words(flags: &[String], environment: &str, Use { used, pending }: &Use<'_>) -> String {
-    let kind = match used.stored_kind() {
+    let kind = match used.kind() {
         Kind::Segment => "segment",
         _ => "prerequisite",
     };
@@ -112,7 +112,7 @@ pub(crate) fn users_of(
         StateKind::Flag => ObjectId::policy(environment.clone(), state.shared()),
         _ => ObjectId::segment(environment.clone(), state.shared()),
     };
-    let used = match object.stored_kind() {
+    let used = match object.kind() {
         Kind::Flag => ObjectId::policy(environment.clone(), object.key_arc()),
         Kind::Policy | Kind::Segment => object.clone(),
         _ => return BTreeMap::new(),
@@ -124,7 +124,7 @@ pub(crate) fn users_of(
         if users.contains_key(&used) {
             continue;
         }
-        let kind = match used.stored_kind() {
+        let kind = match used.kind() {
             Kind::Policy => StateKind::Flag,
             _ => StateKind::Segment,
         };
@@ -137,17 +137,15 @@ pub(crate) fn users_of(
         unvisited.extend(future.map(|(user, key)| (user.clone(), Some(key.clone()))));
         users.insert(used, pending);
     }
-    let is_start =
-        |user: &ObjectId| object.stored_kind() != Kind::Segment && user.key() == object.key();
-    users.retain(|user, _| user.stored_kind() == Kind::Policy && !is_start(user));
+    let is_start = |user: &ObjectId| object.kind() != Kind::Segment && user.key() == object.key();
+    users.retain(|user, _| user.kind() == Kind::Policy && !is_start(user));
     users
 }
 
 /// A value without the field `project` takes its object out of the project, which a replacement can do by mistake.
 pub fn left(before: &Machine, write: &RequestedWrite) -> Option<Warning> {
     let object = &write.object;
-    let (Kind::Flag | Kind::Segment, Operation::Put(text)) =
-        (object.stored_kind(), &write.operation)
+    let (Kind::Flag | Kind::Segment, Operation::Put(text)) = (object.kind(), &write.operation)
     else {
         return None;
     };

@@ -136,7 +136,7 @@ fn without_rollouts(
 ) -> Vec<(ObjectId, PendingChange, Arc<str>, String)> {
     let policies = wanted
         .iter()
-        .filter(|(object, text)| object.stored_kind() == Kind::Policy && text.contains("rollout-"));
+        .filter(|(object, text)| object.kind() == Kind::Policy && text.contains("rollout-"));
     let found = policies.filter_map(|(object, text)| {
         // The planner reports a value that cannot be read.
         let written = serde_json::from_str(text).ok()?;
@@ -185,7 +185,7 @@ fn keep_flag(view: &Machine, wanted: &mut Wanted, policy: &ObjectId) {
             .keys()
             .chain(view.all_objects().map(|(object, _)| object));
         let policies =
-            policies.filter(|one| one.stored_kind() == Kind::Policy && one.key() == policy.key());
+            policies.filter(|one| one.kind() == Kind::Policy && one.key() == policy.key());
         kept.extend(policies.cloned().chain([definition]));
     }
     let mut unvisited = Vec::from_iter(kept);
@@ -198,16 +198,14 @@ fn keep_flag(view: &Machine, wanted: &mut Wanted, policy: &ObjectId) {
         let needed = needs(&object, &found.value).into_iter();
         // An experiment's phases describe the splits of its policy, so the backup's would not fit.
         unvisited.extend(
-            needed.filter(|used| {
-                used.stored_kind() == Kind::Experiment || !wanted.contains_key(used)
-            }),
+            needed.filter(|used| used.kind() == Kind::Experiment || !wanted.contains_key(used)),
         );
     }
 }
 
 /// What must not be deleted while an object stays.
 fn needs(object: &ObjectId, text: &str) -> Vec<ObjectId> {
-    match (object.stored_kind(), object.environment()) {
+    match (object.kind(), object.environment()) {
         (Kind::Experiment, _) => {
             let metrics = ExperimentConfig::parse(text).map(|config| config.metrics);
             metrics

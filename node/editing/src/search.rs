@@ -71,7 +71,7 @@ fn mentions(view: &Machine, object: &ObjectId, text: &str) -> Vec<String> {
         })
     };
     let mut found = Vec::new();
-    if object.stored_kind() == Kind::Policy {
+    if object.kind() == Kind::Policy {
         let Some(policy) = document(view, object) else {
             return found;
         };
@@ -98,9 +98,9 @@ fn mentions(view: &Machine, object: &ObjectId, text: &str) -> Vec<String> {
 }
 
 fn differs(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> bool {
-    let kind = object.stored_kind();
+    let kind = object.kind();
     let outline = |object: &ObjectId| Outline::of(kind, &stored::value(view, object));
-    let Ok(theirs) = ObjectId::of_kind(kind, Some(other.clone()), object.key()) else {
+    let Ok(theirs) = ObjectId::new(kind, Some(other.clone()), object.key()) else {
         return false;
     };
     match (view.object(object), view.object(&theirs)) {

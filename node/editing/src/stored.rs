@@ -24,7 +24,7 @@ pub fn document<D: Document>(view: &Machine, object: &ObjectId) -> Option<D> {
 
 /// The flag of an object that is a policy.
 pub(crate) fn flag_of(view: &Machine, object: &ObjectId) -> Option<Flag> {
-    (object.stored_kind() == Kind::Policy).then(|| document(view, &ObjectId::flag(object.key())))?
+    (object.kind() == Kind::Policy).then(|| document(view, &ObjectId::flag(object.key())))?
 }
 
 /// A metric, if it exists.
@@ -59,9 +59,9 @@ pub fn used_by(object: &ObjectId, text: &str) -> Vec<ObjectId> {
         return Vec::new();
     };
     let mut used = vec![ObjectId::environment_object(environment.shared())];
-    let segments = segments_named(object.stored_kind(), text).into_iter();
+    let segments = segments_named(object.kind(), text).into_iter();
     used.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
-    if object.stored_kind() == Kind::Policy {
+    if object.kind() == Kind::Policy {
         used.push(ObjectId::flag(object.key()));
         let prerequisites = Policy::parse_stored(text).map(|policy| policy.prerequisites);
         for one in prerequisites.into_iter().flatten() {
@@ -79,7 +79,7 @@ pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<Stri
         .environment()
         .and_then(|environment| view.compiled(environment));
     let mut queue = view.object(policy).map_or(Vec::new(), |object| {
-        segments_named(policy.stored_kind(), &object.value)
+        segments_named(policy.kind(), &object.value)
     });
     while let Some(key) = queue.pop() {
         // A compiled segment lists the others that it uses, which saves a scan of its members.
@@ -190,7 +190,7 @@ pub(crate) fn with_values(
     // Nothing is stored, so no approval is needed.
     request.overrides_approval = true;
     let mut draft = Draft::on(view).unbounded().at(now_ms);
-    let Planned::Batched(item, _) = draft.plan_request(&request) else {
+    let Planned::Batched(item, _) = draft.plan(&request) else {
         return None;
     };
     match item.verdict {

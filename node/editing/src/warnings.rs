@@ -58,7 +58,7 @@ pub struct Outcome<'a> {
 ///
 /// No other write does, because their warnings compare with the earlier state.
 pub fn survive_a_repeated_disable(results: &[WriteResult]) -> bool {
-    results.iter().all(|one| match one.object.stored_kind() {
+    results.iter().all(|one| match one.object.kind() {
         // Only the earlier state says whether a flag that was not on had a kill switch.
         Kind::Policy => one.previous.is_some_and(|previous| previous != one.version),
         kind => matches!(kind, Kind::KillSwitch | Kind::Pending),
@@ -143,7 +143,7 @@ impl ChangeSet<'_> {
     /// Says what each flag that it turns off serves.
     fn off_values(&self, after: Option<&Machine>) -> Vec<Warning> {
         let mut disables = self.writes.iter().filter(|write| match &write.operation {
-            Operation::Put(text) if write.object.stored_kind() == Kind::Policy => {
+            Operation::Put(text) if write.object.kind() == Kind::Policy => {
                 is_enabled(text) == Some(false)
                     && self.before.text(&write.object).and_then(is_enabled) == Some(true)
             }
@@ -188,7 +188,7 @@ impl ChangeSet<'_> {
             |RequestedWrite {
                  object, operation, ..
              }| {
-                if object.stored_kind() != Kind::Policy || *operation == Operation::Enable(false) {
+                if object.kind() != Kind::Policy || *operation == Operation::Enable(false) {
                     return None;
                 }
                 let text = outcome.replaced.get(&object.sibling(Kind::KillSwitch))?;
@@ -254,7 +254,7 @@ impl ChangeSet<'_> {
         let lifted = BTreeSet::from_iter(lifted.iter().map(|one| &one.policy));
         let others = values
             .keys()
-            .filter(|object| object.stored_kind() == Kind::Policy && !lifted.contains(*object));
+            .filter(|object| object.kind() == Kind::Policy && !lifted.contains(*object));
         found.extend(others.filter_map(|policy| {
             let record = before.kill_switch(policy)?;
             Some(Code::Note.warning(format!("{} stays off: it was {record}", place(policy))))
@@ -332,7 +332,7 @@ impl ChangeSet<'_> {
     fn edited_values(&self, write: &lint::Write<'_>) -> Option<Vec<Warning>> {
         let previous = write
             .previous
-            .filter(|_| write.object.stored_kind() == Kind::Flag)
+            .filter(|_| write.object.kind() == Kind::Flag)
             .filter(|previous| !stored::has_same_values(previous, write.value))?;
         let (old, new) = Flag::parse(previous)
             .ok()
@@ -393,7 +393,7 @@ impl ChangeSet<'_> {
             ..
         } = *self;
         let is_implied = |object: &&ObjectId| {
-            matches!(object.stored_kind(), Kind::Pending | Kind::Experiment)
+            matches!(object.kind(), Kind::Pending | Kind::Experiment)
                 && writes.iter().all(|write| write.object != **object)
         };
         let implied = Vec::from_iter(outcome.written.iter().filter(is_implied));
@@ -403,7 +403,7 @@ impl ChangeSet<'_> {
             return found;
         };
         let experiments = implied.iter().filter(|object| caller.may_see(object));
-        let experiments = experiments.filter(|object| object.stored_kind() == Kind::Experiment);
+        let experiments = experiments.filter(|object| object.kind() == Kind::Experiment);
         found.extend(experiments.filter_map(|object| of_phases(before, after, object)));
         let breaking = writes
             .iter()

@@ -643,7 +643,7 @@ impl Page {
         ] {
             self.one(name, help, value);
         }
-        let count = |kind: Kind| ("kind", kind.as_str(), whole(view.count_of(kind) as u64));
+        let count = |kind: Kind| ("kind", kind.as_str(), whole(view.count(kind) as u64));
         let kinds = [Kind::Environment, Kind::Flag, Kind::Policy, Kind::Segment];
         self.several("pennon_objects", "Objects in the cluster", kinds.map(count));
     }

@@ -95,7 +95,7 @@ impl QueueId {
     }
 
     fn all(view: &Machine) -> Vec<Self> {
-        let objects = view.objects_of(Kind::Webhook, None, None);
+        let objects = view.objects(Kind::Webhook, None, None);
         let ids = objects.filter_map(|(object, found)| {
             Some(Self::new(object.key(), &Webhook::parse(&found.value).ok()?))
         });

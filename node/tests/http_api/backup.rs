@@ -21,7 +21,7 @@ pub(crate) fn backup_of(bytes: &[u8]) -> Backup {
 pub(crate) fn body_of(backup: &Backup) -> Value {
     let objects = backup.machine().all_objects().map(|(id, object)| {
         let value: Value = serde_json::from_str(&object.value).unwrap();
-        let mut one = json!({"kind": id.stored_kind().as_str(), "key": id.key(), "value": value});
+        let mut one = json!({"kind": id.kind().as_str(), "key": id.key(), "value": value});
         if let Some(environment) = id.environment() {
             one["environment"] = environment.as_str().into();
         }

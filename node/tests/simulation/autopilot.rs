@@ -37,7 +37,7 @@ async fn leader(cluster: &Cluster) -> Arc<Core> {
 }
 
 pub(super) async fn set(cluster: &Cluster, voters: u32) {
-    let object = ObjectId::of_kind(Kind::Autopilot, None, "cluster").unwrap();
+    let object = ObjectId::new(Kind::Autopilot, None, "cluster").unwrap();
     let value = format!(r#"{{"voters":{voters},"remove_after_seconds":20}}"#);
     version_of(
         &leader(cluster)

@@ -45,7 +45,7 @@ fn objects_of(core: &Core) -> Vec<Value> {
     let view = core.view();
     Vec::from_iter(view.all_objects().map(|(id, object)| {
         let value: Value = serde_json::from_str(&object.value).unwrap();
-        let mut named = json!({"kind": id.stored_kind().as_str(), "key": id.key(), "value": value});
+        let mut named = json!({"kind": id.kind().as_str(), "key": id.key(), "value": value});
         id.environment()
             .inspect(|key| named["environment"] = key.as_str().into());
         named

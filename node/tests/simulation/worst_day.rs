@@ -109,7 +109,7 @@ async fn an_event_limit_can_be_lowered_while_disks_are_short() {
     }
     pause(5).await;
     core.submit(flag_on(1), WITHIN).await.unwrap_err();
-    let limit = ObjectId::of_kind(Kind::Retention, None, "production").unwrap();
+    let limit = ObjectId::new(Kind::Retention, None, "production").unwrap();
     let lower = request(vec![put(limit, r#"{"days":2}"#, Expected::Any)]);
     version_of(&core.submit(lower, WITHIN).await.unwrap());
     cluster.stop().await;

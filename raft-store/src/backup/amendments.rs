@@ -65,7 +65,7 @@ impl Remains<'_> {
             .unwrap_or_else(|| Origin::new("recover", None));
         let time_ms = unix_ms.max(self.machine.time_ms());
         let mut draft = Draft::on(&self.machine).at(time_ms);
-        let item = match draft.plan_request(&Request::new(writes, origin)) {
+        let item = match draft.plan(&Request::new(writes, origin)) {
             Planned::Batched(item, Outcome::Written { .. }) => item,
             Planned::Answered(Outcome::Written { .. }) => return Ok(()),
             Planned::Batched(_, Outcome::Refused { refusal, .. })

@@ -106,8 +106,7 @@ pub(crate) fn at_raise(
             .oldest
             .is_none_or(|oldest| object.version.get() <= oldest);
         let has_expired = is_first && object.updated_ms < since_ms;
-        if id.stored_kind() == crate::command::Kind::AppliedFile || !(may_lack_line || has_expired)
-        {
+        if id.kind() == crate::command::Kind::AppliedFile || !(may_lack_line || has_expired) {
             continue;
         }
         let key = id.history_key();
@@ -200,7 +199,7 @@ fn append(spared: &mut Spared, mut line: Line) {
         return;
     }
     let is_deleted = line.change.value.is_none();
-    if is_deleted || line.change.object.stored_kind().is_operational() {
+    if is_deleted || line.change.object.kind().is_operational() {
         lines.clear();
     }
     if is_deleted {

@@ -12,7 +12,7 @@ impl Machine {
 
     /// The objects that a directory has records of.
     pub fn applied_by(&self, directory: &str) -> impl Iterator<Item = ObjectId> {
-        let records = self.objects_of(Kind::AppliedFile, None, Some(directory));
+        let records = self.objects(Kind::AppliedFile, None, Some(directory));
         let subjects = records.filter_map(|(id, _)| AppliedFile::subject(id));
         subjects.map_while(move |(name, object)| (name == directory).then_some(object))
     }
@@ -20,9 +20,7 @@ impl Machine {
     /// The names that have records, with that of `pennon apply`.
     pub fn directories(&self) -> Vec<&str> {
         let first_after = |after: &str| {
-            let (id, _) = self
-                .objects_of(Kind::AppliedFile, None, Some(after))
-                .next()?;
+            let (id, _) = self.objects(Kind::AppliedFile, None, Some(after)).next()?;
             id.key().split(' ').next()
         };
         // A space ends the name in a key, and `!` sorts between that and every character of a name.

@@ -54,7 +54,7 @@ impl Machine {
 
     /// Takes note of what an object was and is; `None` where it does not exist.
     pub(super) fn derive(&mut self, id: &ObjectId, before: Option<&str>, now: Option<&str>) {
-        match id.stored_kind() {
+        match id.kind() {
             Kind::Setting if id.key() == Setting::Limits.as_str() => {
                 self.limits = now.map_or(Limits::DEFAULT, Limits::stored);
             }

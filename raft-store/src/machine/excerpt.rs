@@ -152,8 +152,8 @@ impl Machine {
         ];
         let all = kinds
             .into_iter()
-            .flat_map(|kind| self.objects_of(kind, None, None));
-        all.filter(move |(id, _)| match id.stored_kind() {
+            .flat_map(|kind| self.objects(kind, None, None));
+        all.filter(move |(id, _)| match id.kind() {
             Kind::Environment => covers(id.key()),
             Kind::Setting => id.key() == Setting::Limits.as_str(),
             Kind::Token => self.token(id.key()).is_some_and(is_served),
@@ -249,9 +249,10 @@ impl Machine {
                 .relayed_objects(None)
                 .filter(|(id, _)| !kept.contains(id))
             {
-                let states = self.environments.iter().filter(|(key, _)| {
-                    id.stored_kind() == Kind::Environment && key.as_str() == id.key()
-                });
+                let states = self
+                    .environments
+                    .iter()
+                    .filter(|(key, _)| id.kind() == Kind::Environment && key.as_str() == id.key());
                 suspects.extend(states.flat_map(|(_, here)| here.states.keys()));
                 next.put_relayed(id, version, None);
             }
@@ -341,7 +342,7 @@ impl Machine {
 
 /// A token or an application without its description.
 fn reduced(id: &ObjectId, value: &Arc<str>) -> Arc<str> {
-    let kept: &[&str] = match id.stored_kind() {
+    let kept: &[&str] = match id.kind() {
         Kind::Token => &TOKEN_FIELDS,
         Kind::Application => &["tags"],
         _ => return value.clone(),

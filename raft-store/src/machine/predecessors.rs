@@ -10,7 +10,7 @@ impl Machine {
     /// The clusters whose members must stop when they meet this one.
     pub fn replaced(&self) -> impl Iterator<Item = (ClusterId, Predecessor)> {
         // The leader has checked both the key and the value.
-        let all = self.objects_of(Kind::Predecessor, None, None);
+        let all = self.objects(Kind::Predecessor, None, None);
         let all = all.filter_map(|(id, found)| {
             Some((
                 id.key().parse().ok()?,
@@ -24,7 +24,7 @@ impl Machine {
     pub(super) fn pass_predecessors(&mut self, changes: &[Change]) {
         let written = changes
             .iter()
-            .filter(|change| change.object.stored_kind() == Kind::Predecessor);
+            .filter(|change| change.object.kind() == Kind::Predecessor);
         for predecessor in
             written.filter_map(|change| Predecessor::parse(change.value.as_ref()?).ok())
         {

@@ -24,7 +24,7 @@ pub fn project_in(text: &str) -> Option<String> {
 impl Machine {
     /// The project of a stored flag or segment, or of the flag that a policy is for.
     pub fn project_of(&self, object: &ObjectId) -> Option<String> {
-        match object.stored_kind() {
+        match object.kind() {
             Kind::Flag | Kind::Segment => project_in(&self.object(object)?.value),
             Kind::Policy => self.project_of(&ObjectId::flag(object.key_arc())),
             _ => None,

@@ -88,12 +88,12 @@ impl Machine {
         match record {
             SnapshotRecord::Object(id, object) => {
                 self.digest.add(object_hash(&id, &object));
-                if id.stored_kind() == Kind::Environment
+                if id.kind() == Kind::Environment
                     && let Ok(environment) = EnvironmentKey::try_from(id.key())
                 {
                     self.environments.insert(environment, Compiled::default());
                 }
-                self.flags += usize::from(id.stored_kind() == Kind::Flag);
+                self.flags += usize::from(id.kind() == Kind::Flag);
                 self.derive(&id, None, Some(&object.value));
                 self.note_large(&id, Some(&object.value));
                 self.objects.insert(id, Arc::new(object));

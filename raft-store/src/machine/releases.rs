@@ -204,7 +204,7 @@ impl Machine {
     pub(crate) fn has_kill_switches(&self) -> bool {
         let first = ObjectId::unchecked(Kind::KillSwitch, None, "");
         let next = self.objects.range(first..).next();
-        next.is_some_and(|(id, _)| id.stored_kind() == Kind::KillSwitch)
+        next.is_some_and(|(id, _)| id.kind() == Kind::KillSwitch)
     }
 
     /// The policies of open pending changes that are bound to an object which they use, each with that change's key.
@@ -227,7 +227,7 @@ impl Machine {
 
     /// The environments in which a write of this object can change what is served. For a flag, previews do not count.
     pub fn served_by(&self, object: &ObjectId) -> Vec<EnvironmentKey> {
-        let is_affected = |environment: &&EnvironmentKey| match object.stored_kind() {
+        let is_affected = |environment: &&EnvironmentKey| match object.kind() {
             Kind::Policy | Kind::Segment => object.environment() == Some(environment),
             Kind::Environment => object.key() == environment.as_str(),
             Kind::Flag if self.is_preview(environment.as_str()) => false,
@@ -302,7 +302,7 @@ impl Machine {
     /// Whether one of them is so large that reading it takes milliseconds.
     pub fn has_large_pending_change(&self) -> bool {
         self.large.iter().any(|(id, value)| {
-            id.stored_kind() == Kind::Pending
+            id.kind() == Kind::Pending
                 && value.len() >= 128 << 10
                 && self.pending(id.key()).is_some()
         })

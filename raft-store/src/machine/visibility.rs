@@ -44,7 +44,7 @@ impl Machine {
     /// Whether no application and no flag's tags or visibility differ. It can be false although none does.
     pub fn has_same_visibility(&self, other: &Self) -> bool {
         let [ours, theirs] = [self, other].map(|view| {
-            let applications = view.objects_of(Kind::Application, None, None);
+            let applications = view.objects(Kind::Application, None, None);
             applications.map(|(id, object)| (id, object.version))
         });
         self.server_only.ptr_eq(&other.server_only)
@@ -55,7 +55,7 @@ impl Machine {
     /// Leaving out the other applications keeps the message small, since every change sends all of it.
     fn browser_applications(&self, environment: &EnvironmentKey) -> BTreeSet<&str> {
         if !self.has_tokens() {
-            let all = self.objects_of(Kind::Application, None, None);
+            let all = self.objects(Kind::Application, None, None);
             return all.map(|(id, _)| id.key()).collect();
         }
         let tokens = self

@@ -80,13 +80,13 @@ impl ObjectId {
     ///
     /// ```
     /// use pennon_raft_store::command::{Kind, ObjectId};
-    /// assert_eq!(ObjectId::of_kind(Kind::Flag, None, "dark"), Ok(ObjectId::flag("dark")));
-    /// assert!(ObjectId::of_kind(Kind::Policy, None, "dark").is_err());
+    /// assert_eq!(ObjectId::new(Kind::Flag, None, "dark"), Ok(ObjectId::flag("dark")));
+    /// assert!(ObjectId::new(Kind::Policy, None, "dark").is_err());
     /// ```
     ///
     /// # Errors
     /// The environment does not match the scope of the kind, or the key is invalid for it.
-    pub fn of_kind(
+    pub fn new(
         kind: Kind,
         environment: Option<EnvironmentKey>,
         key: &str,
@@ -170,7 +170,7 @@ impl ObjectId {
     }
 
     /// The kind.
-    pub fn stored_kind(&self) -> Kind {
+    pub fn kind(&self) -> Kind {
         self.kind
     }
 
@@ -192,7 +192,7 @@ impl ObjectId {
     /// Whether all environments share it, so that a write of it can reach any of them.
     pub fn is_shared(&self) -> bool {
         matches!(
-            self.stored_kind(),
+            self.kind(),
             Kind::Flag | Kind::Metric | Kind::Application | Kind::Setting
         )
     }

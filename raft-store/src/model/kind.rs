@@ -300,14 +300,14 @@ mod tests {
     fn every_kind_rejects_a_wrong_scope_key_or_value() {
         let environment = |given: bool| given.then(|| "production".parse().unwrap());
         for kind in Kind::ALL {
-            let id = ObjectId::of_kind(kind, environment(kind.is_scoped()), "");
+            let id = ObjectId::new(kind, environment(kind.is_scoped()), "");
             assert!(matches!(id, Err(ObjectIdError::InvalidKey(_))), "{kind:?}");
             let expected = if kind.is_scoped() {
                 ObjectIdError::MissingEnvironment(kind)
             } else {
                 ObjectIdError::UnexpectedEnvironment(kind)
             };
-            let id = ObjectId::of_kind(kind, environment(!kind.is_scoped()), "limits");
+            let id = ObjectId::new(kind, environment(!kind.is_scoped()), "limits");
             assert_eq!(id, Err(expected));
             assert!(
                 (kind.spec().check_value)("limits", "[]").is_err(),

@@ -24,9 +24,7 @@ pub const FEATURE_LEVEL: u32 = FLOOR;
 
 /// The level that these writes need.
 pub(crate) fn needed_by(writes: &[Write]) -> u32 {
-    let levels = writes
-        .iter()
-        .map(|write| write.object.stored_kind().spec().level);
+    let levels = writes.iter().map(|write| write.object.kind().spec().level);
     levels.fold(FLOOR, u32::max)
 }
 

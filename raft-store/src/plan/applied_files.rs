@@ -16,7 +16,7 @@ pub(super) fn update(
 ) -> Result<(), Refusal> {
     let machine = &draft.machine;
     let directories = machine.directories();
-    let is_record = |write: &Write| write.object.stored_kind() == Kind::AppliedFile;
+    let is_record = |write: &Write| write.object.kind() == Kind::AppliedFile;
     if directories.is_empty() && !decided.writes.iter().any(is_record) {
         return Ok(());
     }

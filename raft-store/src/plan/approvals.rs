@@ -64,11 +64,11 @@ pub(super) fn is_harmless(machine: &Machine, object: &ObjectId, value: Option<&s
     let (Some(found), Some(value)) = (machine.object(object), value) else {
         return false;
     };
-    if object.stored_kind() == Kind::Segment && !value.contains(IMPORTED) {
+    if object.kind() == Kind::Segment && !value.contains(IMPORTED) {
         return *found.value == *value;
     }
     let mut sides = [parsed(Some(&found.value)), parsed(Some(value))];
-    if object.stored_kind() == Kind::Policy && document::is_enabled(value) == Some(false) {
+    if object.kind() == Kind::Policy && document::is_enabled(value) == Some(false) {
         sides[0] = parsed(Some(&document::with_enabled(&found.value, false)));
     }
     for fields in sides.iter_mut().filter_map(Value::as_object_mut) {

@@ -126,7 +126,7 @@ impl<'a> Binding<'a> {
             });
         }
         let named = uses.into_iter().map(|(object, value)| {
-            let name = format!("{} {}", object.stored_kind().as_str(), object.key());
+            let name = format!("{} {}", object.kind().as_str(), object.key());
             (name, shortened(value))
         });
         Some(named.collect())
@@ -135,7 +135,7 @@ impl<'a> Binding<'a> {
     /// The rules of a segment or a prerequisite, and what they use.
     fn rules(&self, object: &ObjectId, expecting: Option<Expecting>) -> (Value, Vec<ObjectId>) {
         let value = self.value(object, expecting);
-        if let (Kind::Segment, Some(environment)) = (object.stored_kind(), object.environment()) {
+        if let (Kind::Segment, Some(environment)) = (object.kind(), object.environment()) {
             // A missing segment has no rules; the write is then refused anyway.
             let mut rules = Segment::default();
             rules.rules = Segment::from_json(&value).unwrap_or_default().rules;
@@ -165,7 +165,7 @@ impl<'a> Binding<'a> {
         let own = self
             .write(object)
             .filter(|write| write.op != PendingOp::Members);
-        if object.stored_kind() == Kind::Segment && earlier.is_empty() && own.is_none() {
+        if object.kind() == Kind::Segment && earlier.is_empty() && own.is_none() {
             return without_members(self.machine, object);
         }
         let mut value = forecast.stored();
@@ -249,7 +249,7 @@ pub fn expected_effects(
     let policies = binding
         .writes
         .keys()
-        .filter(|object| object.stored_kind() == Kind::Policy);
+        .filter(|object| object.kind() == Kind::Policy);
     let effects = policies.filter_map(|policy| {
         Some((
             policy.clone(),

@@ -147,13 +147,13 @@ impl References for GroundReferences<'_> {
 pub(super) fn users_left(before: &Machine, next: &Machine, write: &Write) -> Vec<String> {
     let object = &write.object;
     let deleted = write.value.is_none();
-    match (object.stored_kind(), object.environment()) {
+    match (object.kind(), object.environment()) {
         (Kind::Environment, _) if deleted => {
             let Ok(environment) = EnvironmentKey::try_from(object.key()) else {
                 return Vec::new();
             };
             let kinds = Kind::ALL.into_iter().rev();
-            let inside = kinds.flat_map(|kind| next.objects_of(kind, Some(&environment), None));
+            let inside = kinds.flat_map(|kind| next.objects(kind, Some(&environment), None));
             inside.map(|(id, _)| id.to_string()).collect()
         }
         (Kind::Metric, _) if deleted => super::phases::users_of_metric(next, object.key()),
@@ -232,7 +232,7 @@ fn broken_users(
 }
 
 fn state_key(object: &ObjectId) -> Option<StateKey> {
-    match object.stored_kind() {
+    match object.kind() {
         Kind::Flag | Kind::Policy => StateKey::new(StateKind::Flag, object.key()).ok(),
         Kind::Segment => StateKey::new(StateKind::Segment, object.key()).ok(),
         _ => None,

@@ -105,7 +105,7 @@ impl<'a> Forecast<'a> {
 
     /// What a put was made against. Two changes that each create a policy or a segment both started from an empty one.
     fn base(self, write: &PendingWrite, current: &Value) -> Value {
-        match self.object.stored_kind() {
+        match self.object.kind() {
             _ if !write.before.is_null() || current.is_null() => write.before.clone(),
             Kind::Segment => json!({}),
             Kind::Policy if self.is_placeholder_for(write, current) => current.clone(),
@@ -116,8 +116,7 @@ impl<'a> Forecast<'a> {
 
     /// Whether a put was made against some targeting, and meets the placeholder that is stored.
     fn lacks_base(self, write: &PendingWrite, current: &Value) -> bool {
-        let (Kind::Policy, Some(found)) =
-            (self.object.stored_kind(), self.machine.object(self.object))
+        let (Kind::Policy, Some(found)) = (self.object.kind(), self.machine.object(self.object))
         else {
             return false;
         };
@@ -396,7 +395,7 @@ impl<'a> Forecast<'a> {
             };
             found.extend(clash.map(|clash| (*other_key, clash)));
         }
-        if self.object.stored_kind() == Kind::Policy && change.state != PendingState::Active {
+        if self.object.kind() == Kind::Policy && change.state != PendingState::Active {
             let mut approved = change.clone();
             (approved.state, approved.approved_by) = (PendingState::Active, None);
             let mut with_it = changes.clone();

@@ -11,12 +11,12 @@ pub(super) fn check(
     restores: bool,
 ) -> Result<(), Refused> {
     for Write { object, value, .. } in &decided.writes {
-        if !matches!(object.stored_kind(), Kind::Metric | Kind::Experiment) {
+        if !matches!(object.kind(), Kind::Metric | Kind::Experiment) {
             continue;
         }
         let stored = draft.machine.object(object).map(|found| &found.value);
         // A restore that removes a rollout's experiment also removes its rule.
-        if stored == value.as_ref() || restores && object.stored_kind() == Kind::Experiment {
+        if stored == value.as_ref() || restores && object.kind() == Kind::Experiment {
             continue;
         }
         let mut open = draft.machine.unfinished().filter(|(key, change)| {
@@ -38,7 +38,7 @@ fn reads(change: &PendingChange, object: &ObjectId) -> bool {
     let Some(ramp) = &change.rollout else {
         return false;
     };
-    match object.stored_kind() {
+    match object.kind() {
         // A rollout from before level 8 has no copy of its metric.
         Kind::Metric => {
             change.definitions.is_empty() && ramp.metric.as_deref() == Some(object.key())

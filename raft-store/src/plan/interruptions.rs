@@ -55,7 +55,7 @@ pub(super) fn update(
     }
     let values = decided.values();
     for (object, value) in &values {
-        match (object.stored_kind(), value) {
+        match (object.kind(), value) {
             (Kind::Environment, None) => others.lapse_within(object.key()),
             (Kind::Environment, _) if parsed(*value)["require_approval"] == true => {
                 others.void_uncovered(object.key())
@@ -64,11 +64,11 @@ pub(super) fn update(
         }
     }
     for (object, value) in &values {
-        if object.stored_kind() == Kind::Policy {
+        if object.kind() == Kind::Policy {
             others.note_chosen_default(object, *value, decided.switched.contains(object));
         }
         others.lapse_conflicting(object, *value);
-        if object.stored_kind() == Kind::Flag {
+        if object.kind() == Kind::Flag {
             others.leave_project(object, *value);
             others.edit_tested_value(object, *value);
         }
@@ -78,7 +78,7 @@ pub(super) fn update(
         // Others may have built on it.
         for object in own_objects
             .iter()
-            .filter(|one| one.stored_kind() == Kind::Policy && !values.contains_key(one))
+            .filter(|one| one.kind() == Kind::Policy && !values.contains_key(one))
         {
             others.lapse_conflicting(
                 object,
@@ -95,7 +95,7 @@ pub(super) fn update(
     if *request.origin.actor != *PendingChange::SCHEDULER {
         let deleted = values
             .iter()
-            .filter(|(id, value)| id.stored_kind() == Kind::Token && value.is_none());
+            .filter(|(id, value)| id.kind() == Kind::Token && value.is_none());
         for token in deleted.filter_map(|(id, _)| draft.machine.token(id.key())) {
             others.revoke(&token.holder());
         }
@@ -112,7 +112,7 @@ fn check_not_forged(
     decided: &Decided,
 ) -> Result<(), Refusal> {
     let is_forged = |write: &&Write| {
-        write.object.stored_kind() == Kind::Pending
+        write.object.kind() == Kind::Pending
             && authority
                 .pending
                 .is_none_or(|(own, _)| *own != write.object)
@@ -260,7 +260,7 @@ impl<'a> Others<'a> {
             .filter(|write| write.operation == Operation::Enable(false));
         let written = values.iter().filter(|(object, value)| {
             let before = machine.object(object).map(|found| &*found.value);
-            object.stored_kind() == Kind::Policy
+            object.kind() == Kind::Policy
                 && (machine.pending_on(object).next().is_some()
                     || before.is_some_and(|text| text.contains("/rollout-")))
                 && [before, **value].map(|text| is_enabled(text?)) == [Some(true), Some(false)]

@@ -101,7 +101,7 @@ impl fmt::Display for Lifted {
 pub fn lifted(machine: &Machine, values: &BTreeMap<&ObjectId, Option<&str>>) -> Vec<Lifted> {
     let mut policies = BTreeSet::new();
     for object in values.keys().filter(|_| machine.has_kill_switches()) {
-        match object.stored_kind() {
+        match object.kind() {
             Kind::Policy => policies.extend([(*object).clone()]),
             Kind::Flag => {
                 let environments = machine.environments().cloned();
@@ -138,7 +138,7 @@ pub(super) fn update(
     let values = decided.values();
     let deleted = values
         .iter()
-        .filter(|(object, value)| object.stored_kind() == Kind::Policy && value.is_none());
+        .filter(|(object, value)| object.kind() == Kind::Policy && value.is_none());
     let alerted = deleted.map(|(policy, _)| policy.sibling(Kind::Alert));
     let alerted = alerted.filter(|record| machine.object(record).is_some());
     let mut records = Vec::from_iter(alerted.map(|record| (record, None)));
@@ -214,7 +214,7 @@ fn restored(
 fn accept_restored(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
     for at in 0..decided.writes.len() {
         let Write { object, value, .. } = &decided.writes[at];
-        let record = match object.stored_kind() {
+        let record = match object.kind() {
             Kind::KillSwitch => value.as_ref().and_then(|text| KillSwitch::parse(text).ok()),
             Kind::Alert => None,
             _ => continue,

@@ -30,7 +30,7 @@ impl Draft {
             faults: vec![Fault::new(pointer, message)],
         };
         let (Kind::Segment, Some(environment), Ok(key)) = (
-            object.stored_kind(),
+            object.kind(),
             object.environment(),
             StateKey::new(StateKind::Segment, object.key()),
         ) else {

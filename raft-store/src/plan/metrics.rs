@@ -10,7 +10,7 @@ use crate::model::values::{Metric, StoredValue};
 
 pub(super) fn check(draft: &Draft, decided: &Decided) -> Result<(), Refused> {
     for Write { object, value, .. } in &decided.writes {
-        if object.stored_kind() != Kind::Metric {
+        if object.kind() != Kind::Metric {
             continue;
         }
         let fields = parsed(value.as_deref());
@@ -57,7 +57,7 @@ pub(super) fn ratios_over<'a>(
     machine: &'a Machine,
     denominator: &'a str,
 ) -> impl Iterator<Item = &'a ObjectId> {
-    let metrics = machine.objects_of(Kind::Metric, None, None);
+    let metrics = machine.objects(Kind::Metric, None, None);
     metrics.filter_map(move |(id, object)| {
         (Metric::parse(&object.value).ok()?.denominator? == denominator).then_some(id)
     })

@@ -21,7 +21,7 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
     if let Some(write) = decided
         .writes
         .iter()
-        .find(|write| write.object.stored_kind() == Kind::Pause)
+        .find(|write| write.object.kind() == Kind::Pause)
     {
         let faults = vec![Fault::new(
             "",
@@ -111,7 +111,7 @@ fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
     let mut found = BTreeSet::from_iter(decided.experiments().cloned());
     let has_experiments = |key: &&EnvironmentKey| {
         machine
-            .objects_of(Kind::Experiment, Some(key), None)
+            .objects(Kind::Experiment, Some(key), None)
             .next()
             .is_some()
     };
@@ -121,7 +121,7 @@ fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
                 .writes
                 .iter()
                 .map(|write| &write.object)
-                .filter(|object| match object.stored_kind() {
+                .filter(|object| match object.kind() {
                     Kind::Policy => object.environment() == Some(environment),
                     kind => kind == Kind::Flag,
                 });

@@ -91,16 +91,16 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
 fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
     let mut found: BTreeSet<_> = decided.experiments().cloned().collect();
     for Write { object, value, .. } in &decided.writes {
-        if object.stored_kind() == Kind::Flag {
+        if object.kind() == Kind::Flag {
             let environments = machine.environments();
             found.extend(environments.flat_map(|one| experiments_on(machine, one, object.key())));
         }
-        let (Kind::Policy, Some(environment)) = (object.stored_kind(), object.environment()) else {
+        let (Kind::Policy, Some(environment)) = (object.kind(), object.environment()) else {
             continue;
         };
         if decided.switched.contains(object)
             || machine
-                .objects_of(Kind::Experiment, Some(environment), None)
+                .objects(Kind::Experiment, Some(environment), None)
                 .next()
                 .is_none()
         {
@@ -339,7 +339,7 @@ fn serves_the_same(
 pub(super) fn users_of_metric(machine: &Machine, metric: &str) -> Vec<String> {
     let all = machine
         .environments()
-        .flat_map(|environment| machine.objects_of(Kind::Experiment, Some(environment), None));
+        .flat_map(|environment| machine.objects(Kind::Experiment, Some(environment), None));
     let needs = |config: ExperimentConfig| {
         !config.is_stopped() && config.metrics.iter().any(|key| key == metric)
     };

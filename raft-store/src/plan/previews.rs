@@ -12,7 +12,7 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) {
     let deleted = decided
         .writes
         .iter()
-        .filter(|write| write.object.stored_kind() == Kind::Flag && write.value.is_none());
+        .filter(|write| write.object.kind() == Kind::Flag && write.value.is_none());
     let deleted = Vec::from_iter(deleted.map(|write| write.object.key_arc()));
     let previews = machine.environments();
     for preview in previews.filter(|key| machine.is_preview(key.as_str())) {

@@ -61,7 +61,7 @@ impl Missing {
             self.role_words()
         );
         // The refusal holds until the object that names the project changes.
-        let about = match self.object.stored_kind() {
+        let about = match self.object.kind() {
             Kind::Policy => ObjectId::flag(self.object.key_arc()),
             _ => self.object,
         };
@@ -76,7 +76,7 @@ impl Missing {
 pub fn check_projects(machine: &Machine, request: &Request) -> Result<(), Refusal> {
     let relied = request.writes.iter().filter(|write| {
         write.operation == Operation::Rely
-            && write.object.stored_kind() == Kind::Token
+            && write.object.kind() == Kind::Token
             && write.expected == Expected::Present
     });
     let tokens = relied.filter_map(|write| machine.token(write.object.key()));
@@ -174,7 +174,7 @@ impl<'a> Rights<'a> {
     fn check_requested(&self, write: &RequestedWrite) -> Result<(), Box<Missing>> {
         let object = &write.object;
         let is_on_call = |name: &str| self.token.is_on_call(name);
-        match (&write.operation, object.stored_kind()) {
+        match (&write.operation, object.kind()) {
             (Operation::Pending(action), _) => self.check_action(object, action),
             (Operation::Enable(false), Kind::Policy)
                 if object
@@ -239,7 +239,7 @@ impl<'a> Rights<'a> {
             self.require(TokenRole::Editor, &experiment, &projects, own)?;
         }
         // The experiments of a deleted flag are in no project, and would join that of a new flag with its key.
-        if object.stored_kind() == Kind::Flag && self.machine.object(object).is_none() {
+        if object.kind() == Kind::Flag && self.machine.object(object).is_none() {
             for orphan in self.experiments_on(object.key()) {
                 let environment = orphan.environment().map(|key| key.as_str());
                 self.require(
@@ -257,9 +257,9 @@ impl<'a> Rights<'a> {
         let by_flag = self.experiments.get_or_init(|| {
             let mut by_flag = BTreeMap::<_, Vec<_>>::new();
             for environment in self.machine.environments() {
-                for (id, stored) in
-                    self.machine
-                        .objects_of(Kind::Experiment, Some(environment), None)
+                for (id, stored) in self
+                    .machine
+                    .objects(Kind::Experiment, Some(environment), None)
                 {
                     let flag = flag_of_experiment(&stored.value);
                     by_flag.entry(flag).or_default().push(id.clone());
@@ -273,7 +273,7 @@ impl<'a> Rights<'a> {
     /// The stored experiments that a policy names for the first time.
     fn joined_experiments(&self, object: &ObjectId, value: Option<&str>) -> Vec<ObjectId> {
         let (Kind::Policy, Some(environment), Some(value)) =
-            (object.stored_kind(), object.environment(), value)
+            (object.kind(), object.environment(), value)
         else {
             return Vec::new();
         };
@@ -310,7 +310,7 @@ impl<'a> Rights<'a> {
             true => BTreeSet::from([None]),
             false => projects,
         };
-        match object.stored_kind() {
+        match object.kind() {
             Kind::Flag | Kind::Policy | Kind::KillSwitch => of_flag(object.key()),
             // An edit of members creates a missing segment without a project.
             Kind::Segment => or_unassigned(self.texts(object).map(project_in).collect()),

@@ -22,7 +22,7 @@ pub fn rebuilt(
     );
     request.onto = Some(empty.digest());
     let mut draft = Draft::on(&empty).unbounded();
-    match draft.plan_request(&request) {
+    match draft.plan(&request) {
         Planned::Answered(Outcome::Refused { refusal, .. }) => Err(refusal),
         _ => Ok(draft.machine),
     }

@@ -22,7 +22,7 @@ pub(super) fn any() -> ObjectId {
 pub(super) fn found(machine: &Machine, token: &ObjectId) -> Option<Version> {
     let object = match token.key() {
         "" => machine
-            .objects_of(Kind::Token, None, None)
+            .objects(Kind::Token, None, None)
             .map(|(_, object)| object)
             .next(),
         _ => machine.object(token),
@@ -32,11 +32,11 @@ pub(super) fn found(machine: &Machine, token: &ObjectId) -> Option<Version> {
 
 /// At the limit, deletes the longest expired tokens. Those of an unfinished change stay, so that they can still be revoked.
 pub(super) fn make_room(machine: &Machine, now_ms: u64, decided: &mut Decided) {
-    let mut count = machine.count_of(Kind::Token);
+    let mut count = machine.count(Kind::Token);
     for write in decided
         .writes
         .iter()
-        .filter(|write| write.object.stored_kind() == Kind::Token)
+        .filter(|write| write.object.kind() == Kind::Token)
     {
         count = count + usize::from(write.value.is_some())
             - usize::from(machine.object(&write.object).is_some());
@@ -68,7 +68,7 @@ pub(super) fn make_room(machine: &Machine, now_ms: u64, decided: &mut Decided) {
 pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Result<(), Refused> {
     let tokens = || {
         let writes = decided.writes.iter();
-        writes.filter(|write| write.object.stored_kind() == Kind::Token)
+        writes.filter(|write| write.object.kind() == Kind::Token)
     };
     let Some(first) = tokens().next() else {
         return Ok(());
@@ -79,7 +79,7 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
         }
     }
     // Nodes with sign-in have an admin token file.
-    if next.tokens().filter(|token| token.is_sign_in()).count() == next.count_of(Kind::Token)
+    if next.tokens().filter(|token| token.is_sign_in()).count() == next.count(Kind::Token)
         || next
             .tokens()
             .any(|token| token.kind == TokenKind::Admin && !token.expires())
@@ -91,7 +91,7 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
         let message = "the first token must be an admin token that does not expire";
         return Err(invalid(decided, first, Fault::new("/kind", message)));
     };
-    let others = next.objects_of(Kind::Token, None, None);
+    let others = next.objects(Kind::Token, None, None);
     let users = others.map(|(id, _)| {
         format!("{id}, which could not be revoked without an admin token that does not expire")
     });

@@ -8,7 +8,7 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
     let machine = &draft.machine;
     let mut orphans = Vec::new();
     for Write { object, value, .. } in &decided.writes {
-        match (object.stored_kind(), value) {
+        match (object.kind(), value) {
             (Kind::Watermark, Some(text)) => {
                 let invalid = |faults| Refusal::Invalid {
                     write: decided.at(object),
@@ -30,8 +30,7 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
                 let deleted = machine
                     .environments()
                     .filter(|key| key.as_str() == object.key());
-                let own =
-                    deleted.flat_map(|key| machine.objects_of(Kind::Watermark, Some(key), None));
+                let own = deleted.flat_map(|key| machine.objects(Kind::Watermark, Some(key), None));
                 orphans.extend(own.map(|(id, _)| id.clone()));
             }
             _ => {}

@@ -10,7 +10,7 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) {
     for write in decided
         .writes
         .iter_mut()
-        .filter(|write| write.object.stored_kind() == Kind::Webhook)
+        .filter(|write| write.object.kind() == Kind::Webhook)
     {
         let stored = draft
             .machine

@@ -170,7 +170,7 @@ pub(crate) async fn write(raft: &Raft, object: &ObjectId, json: &str) -> Result<
         origin: Origin::new("t", None),
         onto: None,
     };
-    let Planned::Batched(item, _) = draft.plan_request(&request) else {
+    let Planned::Batched(item, _) = draft.plan(&request) else {
         return Err("refused".into());
     };
     let batch = Batch {

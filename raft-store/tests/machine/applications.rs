@@ -130,10 +130,10 @@ fn members_are_back_after_a_snapshot() {
     let loaded = reload(&cluster.machine);
     assert_eq!(members(&loaded), CART);
     assert_eq!(loaded.digest(), cluster.machine.digest());
-    let listed = loaded.objects_of(Kind::Application, None, None);
+    let listed = loaded.objects(Kind::Application, None, None);
     let listed: Vec<_> = listed.map(|(id, _)| id.clone()).collect();
     assert_eq!(listed, [application("shop")]);
-    assert_eq!(loaded.objects_of(Kind::Setting, None, None).count(), 1);
+    assert_eq!(loaded.objects(Kind::Setting, None, None).count(), 1);
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn slow(machine: &Machine) -> Option<BTreeSet<StateKey>> {
     let shop = machine.object(&application("shop"))?;
     let shop: Value = serde_json::from_str(&shop.value).unwrap();
     let mut found = BTreeSet::new();
-    for (id, object) in machine.objects_of(Kind::Flag, None, None) {
+    for (id, object) in machine.objects(Kind::Flag, None, None) {
         let config = Extended::<FlagConfig>::parse(&id.key().parse().unwrap(), &object.value)
             .unwrap()
             .base;

@@ -110,7 +110,7 @@ fn what_needs_nothing_done_is_not_undone_in_the_same_batch() {
     let mut cluster = Cluster::with_flag();
     cluster.written(vec![switch("f", true)]);
     let mut draft = Draft::on(&cluster.machine);
-    let mut plan = |write| draft.plan_request(&request(vec![write]));
+    let mut plan = |write| draft.plan(&request(vec![write]));
     assert!(matches!(plan(put(flag("g"), FLAG)), Planned::Batched(..)));
     assert!(matches!(plan(switch("f", true)), Planned::Answered(_)));
     assert!(matches!(plan(switch("f", false)), Planned::Later)); // I1
@@ -124,34 +124,34 @@ fn a_refusal_is_true_at_the_version_it_names() {
     let win = vec![if_at(put(flag("f"), FLAG), Expected::At(base))];
     // Nothing is in the batch yet: the refusal is about the base, and others may go on.
     let mut draft = Draft::on(&cluster.machine);
-    let Planned::Answered(refused) = draft.plan_request(&request(lost.clone())) else {
+    let Planned::Answered(refused) = draft.plan(&request(lost.clone())) else {
         panic!()
     };
     assert_eq!(refused.version(), base); // I2
     assert!(matches!(
-        draft.plan_request(&request(win.clone())),
+        draft.plan(&request(win.clone())),
         Planned::Batched(..)
     ));
     // Something is in it: the refusal is about the batch, which then leaves the object alone.
     for lost in [request(lost.clone()), named("lost", 1, lost)] {
         let mut draft = Draft::on(&cluster.machine);
-        let _ = draft.plan_request(&request(vec![put(flag("other"), FLAG)]));
-        let refused = match draft.plan_request(&lost) {
+        let _ = draft.plan(&request(vec![put(flag("other"), FLAG)]));
+        let refused = match draft.plan(&lost) {
             Planned::Answered(outcome) | Planned::Batched(_, outcome) => outcome,
             Planned::Later => panic!(),
         };
         assert_eq!(refused.version(), cluster.machine.next_version());
-        assert_eq!(draft.plan_request(&request(win.clone())), Planned::Later);
+        assert_eq!(draft.plan(&request(win.clone())), Planned::Later);
     }
     // What a refusal found missing is not made in the same breath.
     let mut draft = Draft::on(&cluster.machine);
-    let _ = draft.plan_request(&request(vec![put(flag("other"), FLAG)]));
+    let _ = draft.plan(&request(vec![put(flag("other"), FLAG)]));
     assert!(matches!(
-        draft.plan_request(&request(vec![put(policy("ghost"), POLICY)])),
+        draft.plan(&request(vec![put(policy("ghost"), POLICY)])),
         Planned::Answered(_)
     ));
     assert_eq!(
-        draft.plan_request(&request(vec![put(flag("ghost"), FLAG)])),
+        draft.plan(&request(vec![put(flag("ghost"), FLAG)])),
         Planned::Later
     );
 }
@@ -195,15 +195,15 @@ fn the_leader_answers_without_an_entry_what_needs_none() {
     let first = cluster.batch(&[named("r1", 1, create.clone())]).remove(0);
     let mut draft = Draft::on(&cluster.machine);
     assert_eq!(
-        draft.plan_request(&named("r1", 1, create.clone())),
+        draft.plan(&named("r1", 1, create.clone())),
         Planned::Answered(first)
     );
-    let conflict = draft.plan_request(&request(create));
+    let conflict = draft.plan(&request(create));
     assert!(
         matches!(conflict, Planned::Answered(Outcome::Refused { .. })),
         "{conflict:?}"
     );
-    let twice = draft.plan_request(&request(vec![switch("f", true)]));
+    let twice = draft.plan(&request(vec![switch("f", true)]));
     assert!(
         matches!(twice, Planned::Answered(Outcome::Written { .. })),
         "{twice:?}"

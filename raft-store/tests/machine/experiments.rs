@@ -114,18 +114,17 @@ fn a_clash_is_still_there_at_the_version_that_its_refusal_names() {
     ] {
         let mut draft = Draft::on(&cluster.machine);
         assert!(matches!(
-            draft.plan_request(&request(vec![put(policy("other"), POLICY)])),
+            draft.plan(&request(vec![put(policy("other"), POLICY)])),
             Planned::Batched(..)
         ));
-        let (Planned::Answered(refused) | Planned::Batched(_, refused)) = draft.plan_request(&lost)
-        else {
+        let (Planned::Answered(refused) | Planned::Batched(_, refused)) = draft.plan(&lost) else {
             panic!()
         };
         assert_refused(&refused, 0, &[RANGE, "flag \"a\""]);
         assert_eq!(refused.version(), cluster.machine.next_version());
         // The other one does not free its range in the same breath.
         let frees = request(vec![delete(policy("a"))]);
-        assert_eq!(draft.plan_request(&frees), Planned::Later); // I2
+        assert_eq!(draft.plan(&frees), Planned::Later); // I2
     }
 }
 
@@ -252,7 +251,7 @@ fn force(cluster: &mut Cluster, write: RequestedWrite) {
         put(ObjectId::flag(write.object.key_arc()), FLAG),
     ]);
     let mut draft = Draft::on(&alone.machine);
-    let Planned::Batched(item, _) = draft.plan_request(&request(vec![write])) else {
+    let Planned::Batched(item, _) = draft.plan(&request(vec![write])) else {
         panic!()
     };
     let (base, time_ms) = (cluster.machine.version(), 0);

@@ -87,9 +87,9 @@ struct Ground {
 impl Ground {
     fn of(machine: &Machine) -> Ground {
         let environment = e();
-        let policies = machine.objects_of(Kind::Policy, Some(&environment), None);
+        let policies = machine.objects(Kind::Policy, Some(&environment), None);
         let read = |text: &str| serde_json::from_str(text).unwrap();
-        let segments = machine.objects_of(Kind::Segment, Some(&environment), None);
+        let segments = machine.objects(Kind::Segment, Some(&environment), None);
         Ground {
             policies: policies
                 .map(|(id, object)| (id.key().to_owned(), read(&object.value)))
@@ -275,7 +275,7 @@ fn check_complaints(refusal: &Refusal, request: &Request, next: &Ground) {
         panic!("{refusal:?}")
     };
     let object = &request.writes[*write as usize].object;
-    assert_eq!(object.stored_kind(), Kind::Policy);
+    assert_eq!(object.kind(), Kind::Policy);
     let ours = &next.policies[object.key()];
     for fault in faults {
         let rule = fault.pointer.split('/').nth(2).unwrap();
@@ -332,7 +332,7 @@ fn batch(cluster: &mut Cluster, steps: &[Vec<Step>], n: &mut usize) -> (usize, u
         steps.iter().for_each(|step| asked.step(step, *n));
         let (next, missing) = (asked.next, asked.missing);
         let request = request(asked.writes);
-        let outcome = match draft.plan_request(&request) {
+        let outcome = match draft.plan(&request) {
             Planned::Later => {
                 assert!(!items.is_empty(), "nothing to wait for");
                 continue;

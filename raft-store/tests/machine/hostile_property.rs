@@ -218,7 +218,7 @@ fn planned(random: &mut Random, machine: &Machine) -> Command {
         if random.one_in(2) {
             request.origin = origin(random);
         }
-        if let Planned::Batched(item, _) = draft.plan_request(&request) {
+        if let Planned::Batched(item, _) = draft.plan(&request) {
             items.push(item);
         }
     }

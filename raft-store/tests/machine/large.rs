@@ -35,7 +35,7 @@ fn members(action: MemberAction, ids: &[&str]) -> RequestedWrite {
 
 fn entry(cluster: &Cluster, write: RequestedWrite) -> bytes::Bytes {
     let Planned::Batched(item, Outcome::Written { .. }) =
-        Draft::on(&cluster.machine).plan_request(&request(vec![write]))
+        Draft::on(&cluster.machine).plan(&request(vec![write]))
     else {
         panic!("not written")
     };

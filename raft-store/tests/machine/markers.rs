@@ -12,12 +12,10 @@ fn refusals(cluster: &Cluster, writes: Vec<RequestedWrite>) -> [Refusal; 2] {
     let encoded = codec::encode(1, &local).unwrap();
     let forwarded: Request = codec::decode(1, &encoded).unwrap();
     assert!(!forwarded.is_kill_switch(), "{forwarded:?}");
-    [local, forwarded].map(
-        |request| match Draft::on(&cluster.machine).plan_request(&request) {
-            Planned::Answered(Outcome::Refused { refusal, .. }) => refusal,
-            other => panic!("{request:?}: {other:?}"),
-        },
-    )
+    [local, forwarded].map(|request| match Draft::on(&cluster.machine).plan(&request) {
+        Planned::Answered(Outcome::Refused { refusal, .. }) => refusal,
+        other => panic!("{request:?}: {other:?}"),
+    })
 }
 
 #[test]

@@ -225,7 +225,7 @@ fn every_write_that_changes_what_is_served_needs_approval() {
         restore.onto = Some(cluster.machine.digest());
         for request in [request(vec![write.clone()]), restore] {
             let Planned::Answered(Outcome::Refused { refusal, .. }) =
-                Draft::on(&cluster.machine).plan_request(&request)
+                Draft::on(&cluster.machine).plan(&request)
             else {
                 panic!("{write:?} passed");
             };
@@ -234,7 +234,7 @@ fn every_write_that_changes_what_is_served_needs_approval() {
                 "{write:?}: {refusal:?}"
             );
         }
-        let overridden = Draft::on(&cluster.machine).plan_request(&overriding(write));
+        let overridden = Draft::on(&cluster.machine).plan(&overriding(write));
         assert!(
             matches!(overridden, Planned::Batched(_, Outcome::Written { .. })),
             "{overridden:?}"
@@ -346,9 +346,9 @@ fn a_kill_switch_suspends_and_voids_the_approval_even_if_the_flag_is_off() {
     let key = cluster.propose(switch("f", true));
     cluster.act(&key, approve("bob"));
     let mut draft = Draft::on(&cluster.machine);
-    draft.plan_request(&request(vec![switch("f", false)]));
+    draft.plan(&request(vec![switch("f", false)]));
     assert!(!matches!(
-        draft.plan_request(&request(vec![
+        draft.plan(&request(vec![
             PendingAction::Apply(None).into_write(&key, Expected::Any)
         ])),
         Planned::Batched(..)

@@ -163,7 +163,7 @@ fn check_compiled(machine: &Machine) {
             seen.insert(key.to_string(), ());
         }
         for kind in [Kind::Policy, Kind::Segment] {
-            for (id, _) in machine.objects_of(kind, Some(environment), None) {
+            for (id, _) in machine.objects(kind, Some(environment), None) {
                 let word = if kind == Kind::Policy {
                     "flag"
                 } else {

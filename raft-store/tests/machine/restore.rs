@@ -15,7 +15,7 @@ use crate::support::*;
 /// The objects that a restore compares.
 fn objects(machine: &Machine) -> BTreeMap<ObjectId, Arc<str>> {
     let all = machine.all_objects();
-    all.filter(|(id, _)| !id.stored_kind().is_operational())
+    all.filter(|(id, _)| !id.kind().is_operational())
         .map(|(id, object)| (id.clone(), object.value.clone()))
         .collect()
 }
@@ -58,7 +58,7 @@ proptest! {
         };
         prop_assert_eq!(objects(&cluster.machine), backup.clone());
         // The planner also clears the records of the kill switches that the restore lifts.
-        let asked = results.iter().filter(|one| !one.object.stored_kind().is_operational());
+        let asked = results.iter().filter(|one| !one.object.kind().is_operational());
         prop_assert_eq!(asked.count(), writes);
         prop_assert_eq!(restored > version, writes > 0);
         prop_assert!(differences(&cluster.machine, &backup).is_empty());

@@ -208,14 +208,14 @@ fn in_one_batch_each_change_set_has_the_limits_before_it() {
         .enumerate()
     {
         let mut draft = Draft::on(&cluster.machine);
-        let _ = draft.plan_request(&request(vec![put(flag("other"), FLAG)]));
-        let refused = match draft.plan_request(&refused) {
+        let _ = draft.plan(&request(vec![put(flag("other"), FLAG)]));
+        let refused = match draft.plan(&refused) {
             Planned::Answered(outcome) | Planned::Batched(_, outcome) => outcome,
             Planned::Later => panic!(),
         };
         assert!(matches!(refused, Outcome::Refused { .. }), "{at}");
         let raise = request(vec![limits(r#"{"rules":5}"#)]);
-        assert_eq!(draft.plan_request(&raise), Planned::Later); // I2
+        assert_eq!(draft.plan(&raise), Planned::Later); // I2
     }
 }
 
@@ -228,11 +228,11 @@ fn limits_are_back_after_a_snapshot() {
     assert_eq!(loaded.limits().rules_max, 2);
     assert_eq!(loaded.digest(), cluster.machine.digest());
     let listed: Vec<ObjectId> = loaded
-        .objects_of(setting("x").stored_kind(), None, None)
+        .objects(setting("x").kind(), None, None)
         .map(|(id, _)| id.clone())
         .collect();
     assert_eq!(listed, [setting("limits")]);
     // A policy is no setting.
     cluster.written(vec![put(policy("f"), POLICY)]);
-    assert_eq!(cluster.machine.count_of(setting("x").stored_kind()), 1);
+    assert_eq!(cluster.machine.count(setting("x").kind()), 1);
 }

@@ -52,7 +52,7 @@ impl Cluster {
         let mut draft = Draft::on(&self.machine);
         let (mut items, mut predicted, mut answers) = (Vec::new(), Vec::new(), Vec::new());
         for request in requests {
-            match draft.plan_request(request) {
+            match draft.plan(request) {
                 Planned::Batched(item, outcome) => {
                     items.push(item);
                     predicted.push(outcome.clone());

@@ -176,13 +176,10 @@ fn two_change_sets_about_tokens_do_not_share_a_batch() {
     let cluster = closed();
     let mut draft = Draft::on(&cluster.machine);
     let of = |id: &str| request(vec![delete(token(id))]);
+    assert!(matches!(draft.plan(&of(OTHER)), Planned::Batched(..)));
+    assert_eq!(draft.plan(&of(ADMIN)), Planned::Later);
     assert!(matches!(
-        draft.plan_request(&of(OTHER)),
-        Planned::Batched(..)
-    ));
-    assert_eq!(draft.plan_request(&of(ADMIN)), Planned::Later);
-    assert!(matches!(
-        draft.plan_request(&request(vec![put(flag("g"), FLAG)])),
+        draft.plan(&request(vec![put(flag("g"), FLAG)])),
         Planned::Batched(..)
     ));
 }

@@ -194,7 +194,7 @@ pub(crate) fn written(
             writes,
             origin: origin(key),
         };
-        if let Planned::Batched(item, _) = draft.plan_request(&request) {
+        if let Planned::Batched(item, _) = draft.plan(&request) {
             items.push(item);
         }
     }

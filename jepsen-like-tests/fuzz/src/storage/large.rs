@@ -35,7 +35,7 @@ fn members(machine: &Machine, action: MemberAction, ids: Vec<String>) -> Batch {
     let write = RequestedWrite::new(segment, edit, Expected::Any);
     let mut draft = Draft::on(machine);
     let request = Request::new(vec![write], commands::origin(None));
-    let Planned::Batched(item, _) = draft.plan_request(&request) else {
+    let Planned::Batched(item, _) = draft.plan(&request) else {
         panic!("the edit is refused");
     };
     Batch {

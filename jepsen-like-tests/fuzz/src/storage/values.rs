@@ -60,7 +60,7 @@ pub(crate) fn stored_values() -> Vec<Vec<u8>> {
 pub(crate) fn applied_file(bytes: &[u8], seen: &mut Seen) {
     let text = String::from_utf8_lossy(bytes);
     let (key, json) = text.split_once('\n').unwrap_or((&text, ""));
-    let Ok(id) = ObjectId::of_kind(Kind::AppliedFile, None, key) else {
+    let Ok(id) = ObjectId::new(Kind::AppliedFile, None, key) else {
         return seen.note("invalid key");
     };
     let (directory, object) = AppliedFile::subject(&id).unwrap();
@@ -114,7 +114,7 @@ pub(crate) fn value_schema(bytes: &[u8], seen: &mut Seen) {
         origin: origin(None),
     };
     let mut draft = Draft::on(&MACHINE);
-    match USING_PATTERNS.bounds(bytes.len(), || draft.plan_request(&request)) {
+    match USING_PATTERNS.bounds(bytes.len(), || draft.plan(&request)) {
         Planned::Batched(item, _) if matches!(item.verdict, Verdict::Commit { .. }) => {
             seen.note("committed");
         }

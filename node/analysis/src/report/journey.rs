@@ -137,10 +137,7 @@ impl Run {
             )
         };
         let request = Request::new(values.map(write).into(), Origin::new("journey", None));
-        let item = match Draft::on(&self.machine)
-            .at(self.now_ms)
-            .plan_request(&request)
-        {
+        let item = match Draft::on(&self.machine).at(self.now_ms).plan(&request) {
             Planned::Batched(item, Outcome::Written { .. }) => item,
             Planned::Answered(Outcome::Written { .. }) => return,
             _ => panic!("refused: {request:?}"),

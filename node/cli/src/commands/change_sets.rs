@@ -421,7 +421,7 @@ const SEGMENTS: u8 = 2;
 const FLAGS: u8 = 3;
 
 fn node(object: &ObjectId) -> Node<'_> {
-    match object.stored_kind() {
+    match object.kind() {
         Kind::Setting | Kind::Environment => (0, None, object.key()),
         Kind::Segment => (
             SEGMENTS,
@@ -451,7 +451,7 @@ fn leaders<'a>(
     };
     let flags = writes
         .iter()
-        .filter(|write| write.object.stored_kind() == Kind::Flag);
+        .filter(|write| write.object.kind() == Kind::Flag);
     let mut groups = BTreeMap::from_iter(
         flags
             .filter(loses_variant)
@@ -459,7 +459,7 @@ fn leaders<'a>(
     );
     for write in writes
         .iter()
-        .filter(|write| write.object.stored_kind() == Kind::Policy)
+        .filter(|write| write.object.kind() == Kind::Policy)
     {
         let before = write
             .before
@@ -511,7 +511,7 @@ fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
         ) else {
             continue;
         };
-        let used = match write.object.stored_kind() {
+        let used = match write.object.kind() {
             Kind::Segment => segments_named(Kind::Segment, value),
             _ if !value.contains("prerequisites") => continue,
             _ => {

@@ -72,7 +72,7 @@ impl Objects for Configuration {
     fn dependents(&self, environment: &EnvironmentKey, _: &SegmentKey) -> Vec<FlagKey> {
         let first = ObjectId::policy(environment.clone(), "");
         let here = self.0.range(&first..).take_while(|(id, _)| {
-            id.stored_kind() == Kind::Policy && id.environment() == Some(environment)
+            id.kind() == Kind::Policy && id.environment() == Some(environment)
         });
         here.filter_map(|(id, _)| id.key().parse().ok()).collect()
     }

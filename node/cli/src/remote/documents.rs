@@ -19,7 +19,7 @@ pub(crate) fn document<D: Document>(value: &Value) -> Result<D, Failure> {
 pub fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
     let environment = name.environment.as_deref().and_then(|key| key.parse().ok());
     let kind = name.kind.parse().ok();
-    let id = kind.and_then(|kind| ObjectId::of_kind(kind, environment, &name.key).ok());
+    let id = kind.and_then(|kind| ObjectId::new(kind, environment, &name.key).ok());
     let text = || {
         format!(
             "this release cannot restore objects of kind {:?}; upgrade the CLI",

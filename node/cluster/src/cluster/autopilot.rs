@@ -26,7 +26,7 @@ const REMOVE_AFTER_SECONDS_DEFAULT: u32 = 600;
 const CHANGE_MAX: Duration = Duration::from_secs(5);
 
 fn object() -> Option<ObjectId> {
-    ObjectId::of_kind(Kind::Autopilot, None, AutopilotConfig::KEY).ok()
+    ObjectId::new(Kind::Autopilot, None, AutopilotConfig::KEY).ok()
 }
 
 /// The stored goals, or the defaults.

@@ -119,7 +119,7 @@ fn ground<'a>(
         (Kind::Segment, StateKind::Segment),
     ];
     kinds.into_iter().flat_map(move |(kind, state)| {
-        let objects = machine.objects_of(kind, Some(environment), None);
+        let objects = machine.objects(kind, Some(environment), None);
         objects.filter_map(move |(id, _)| StateKey::new(state, id.key()).ok())
     })
 }
@@ -208,7 +208,7 @@ mod tests {
         let origin = Origin::new("t", None);
         let mut machine = Machine::new(ClusterId::new(1));
         let mut draft = Draft::on(&machine);
-        let Planned::Batched(mut item, _) = draft.plan_request(&Request {
+        let Planned::Batched(mut item, _) = draft.plan(&Request {
             overrides_approval: false,
             writes,
             onto: None,

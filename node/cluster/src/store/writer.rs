@@ -377,13 +377,13 @@ impl Task {
         let is_urgent = |write: &RequestedWrite| {
             matches!(write.operation, Operation::Enable(_) | Operation::Delete)
                 || write.operation.is_stop()
-                || write.object.stored_kind() == Kind::Retention
+                || write.object.kind() == Kind::Retention
         };
         if !request.changes().all(is_urgent) {
             return false;
         }
         match aside(request_bytes(view, request), || {
-            Draft::on(view).plan_request(request)
+            Draft::on(view).plan(request)
         }) {
             Planned::Batched(item, _) => codec::encode(COMMAND_FORMAT, &item)
                 .is_ok_and(|bytes| self.raft.has_room(bytes.len() as u64)),
@@ -426,7 +426,7 @@ impl Task {
             if let Some(shortage) = &shortage
                 && !self.has_room_for(&view, &waiting.request)
             {
-                match aside(size, || Draft::on(&view).plan_request(&waiting.request)) {
+                match aside(size, || Draft::on(&view).plan(&waiting.request)) {
                     Planned::Answered(outcome) => decided.push((waiting, outcome)),
                     Planned::Batched(..) | Planned::Later => {
                         let _ = waiting.answer.send(Written::Full(shortage.clone()));
@@ -434,7 +434,7 @@ impl Task {
                 }
                 continue;
             }
-            match aside(size, || draft.plan_request(&waiting.request)) {
+            match aside(size, || draft.plan(&waiting.request)) {
                 Planned::Batched(item, outcome) => {
                     bytes += size;
                     items.push(item);

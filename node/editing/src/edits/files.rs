@@ -70,7 +70,7 @@ fn project_of<S: AsRef<str>, F: AsRef<str>>(
     stored: impl Fn(&ObjectId) -> Option<S>,
     file: impl Fn(&ObjectId) -> Option<F>,
 ) -> Option<String> {
-    let owner = match object.stored_kind() {
+    let owner = match object.kind() {
         Kind::Policy => object.sibling(Kind::Flag),
         Kind::Flag | Kind::Segment => object.clone(),
         _ => return None,
@@ -178,7 +178,7 @@ impl Past {
             }
             set_field(&mut merged.value, name, result);
         }
-        if object.stored_kind() != Kind::Policy {
+        if object.kind() != Kind::Policy {
             return merged;
         }
         let is_split = merged.has_conflict();

@@ -63,8 +63,7 @@ impl Editor {
         key: &str,
     ) -> Result<ObjectId, EditError> {
         let environment = environment.map(EnvironmentKey::try_from).transpose();
-        let object =
-            ObjectId::of_kind(kind, environment.map_err(invalid)?, key).map_err(invalid)?;
+        let object = ObjectId::new(kind, environment.map_err(invalid)?, key).map_err(invalid)?;
         self.check_access(&object)?;
         if let Some(environment) = object.environment() {
             self.check_exists(&ObjectId::environment_object(environment.shared()))?;
@@ -158,7 +157,7 @@ impl Editor {
     /// `FLAG/variant` is archived, restored, hidden, shown and moved together with its flag.
     fn variant_flag_after(&self, object: &ObjectId, value: &Value) -> Option<(ObjectId, Value)> {
         let view: &Machine = &self.view;
-        if object.stored_kind() != Kind::Flag {
+        if object.kind() != Kind::Flag {
             return None;
         }
         let before: Flag = document(view, object)?;
@@ -184,7 +183,7 @@ impl Editor {
     /// The segments that hold a flag's percentages move to another project with it.
     fn generated_segments_after(&self, object: &ObjectId, value: &Value) -> Vec<(ObjectId, Value)> {
         let view: &Machine = &self.view;
-        let (Kind::Flag, Ok(flag)) = (object.stored_kind(), Flag::from_json(value)) else {
+        let (Kind::Flag, Ok(flag)) = (object.kind(), Flag::from_json(value)) else {
             return Vec::new();
         };
         let former = view.project_of(object);
@@ -210,8 +209,8 @@ impl Editor {
         };
         // The result goes back to the caller, so it may have no secret that the caller did not send.
         let [mut base, mut current] = [base.clone(), stored::value(&self.view, object)];
-        secrets::redact(object.stored_kind(), &mut base);
-        secrets::redact(object.stored_kind(), &mut current);
+        secrets::redact(object.kind(), &mut base);
+        secrets::redact(object.kind(), &mut current);
         merge_edit(&self.view, object, [&base, value, &current])
             .ok_or_else(|| EditError::Conflict(object.clone(), why))
     }
@@ -270,7 +269,7 @@ impl Editor {
     }
 
     fn is_large_segment(&self, object: &ObjectId) -> bool {
-        object.stored_kind() == Kind::Segment
+        object.kind() == Kind::Segment
             && self
                 .view
                 .object(object)
@@ -405,12 +404,12 @@ impl Editor {
         // The policies of a duplicate have no stored flag yet.
         let new_flag = values
             .iter()
-            .find(|(object, _)| object.stored_kind() == Kind::Flag)
+            .find(|(object, _)| object.kind() == Kind::Flag)
             .and_then(|(_, value)| Flag::from_json(value).ok());
         let mut writes = Vec::new();
         for (object, value) in values {
             // A note quotes a kill switch that comes back.
-            if object.stored_kind() != Kind::KillSwitch {
+            if object.kind() != Kind::KillSwitch {
                 let mut old = stored::value(before, &object);
                 // Only a placeholder is replaced by the same value.
                 if old == value {

@@ -33,10 +33,10 @@ pub(super) fn find<'c>(
         // A long list of keys is parsed only if a rule may test the time.
         objects.retain(|object| {
             let may_wait = |text: &str| text.contains(NOW) || text.contains("\\u0024");
-            object.stored_kind() != Kind::Flag && after.text(object).is_some_and(may_wait)
+            object.kind() != Kind::Flag && after.text(object).is_some_and(may_wait)
         });
         for object in objects {
-            let found = match object.stored_kind() {
+            let found = match object.kind() {
                 Kind::Policy => of_policy([before, after], &object, now_ms),
                 _ => of_segment([before, after], &object, now_ms),
             };

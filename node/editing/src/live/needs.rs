@@ -39,7 +39,7 @@ pub struct AttributeNeed {
 fn in_use(view: &Machine, environment: &EnvironmentKey) -> BTreeSet<String> {
     let objects = [Kind::Policy, Kind::Segment]
         .into_iter()
-        .flat_map(|kind| view.objects_of(kind, Some(environment), None));
+        .flat_map(|kind| view.objects(kind, Some(environment), None));
     let uses = objects.flat_map(|(object, _)| uses_in(view, object, ""));
     uses.map(|(one, _)| one.attribute().into()).collect()
 }
@@ -87,7 +87,7 @@ pub(super) fn added(
 
 fn uses_in(view: &Machine, object: &ObjectId, flag: &str) -> Vec<(AttributeUse, String)> {
     let mut uses = Vec::new();
-    if object.stored_kind() == Kind::Segment {
+    if object.kind() == Kind::Segment {
         let segment = view
             .object(object)
             .and_then(|found| stored::segment_rules(&found.value));
@@ -99,7 +99,7 @@ fn uses_in(view: &Machine, object: &ObjectId, flag: &str) -> Vec<(AttributeUse, 
                 .chain(rule.rollout.map(AttributeUse::Share));
             uses.extend(own.map(|one| (one, format!("segment {}", object.key()))));
         }
-    } else if object.stored_kind() == Kind::Policy
+    } else if object.kind() == Kind::Policy
         && let Some(policy) =
             stored::document::<Policy>(view, object).filter(|policy| policy.enabled)
     {

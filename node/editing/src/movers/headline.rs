@@ -405,7 +405,7 @@ pub(crate) fn of_members<'a>(
 ) -> Option<String> {
     let segments = written
         .into_iter()
-        .filter(|one| one.stored_kind() == Kind::Segment);
+        .filter(|one| one.kind() == Kind::Segment);
     let [segment] = Vec::from_iter(segments)[..] else {
         return None;
     };

@@ -37,7 +37,7 @@ pub(crate) fn changed(views: [&Machine; 2]) -> BTreeMap<Readers, Vec<ObjectId>> 
     if before.has_same_visibility(after) {
         return found;
     }
-    let keys = |kind| before.objects_of(kind, None, None).map(|(id, _)| id.key());
+    let keys = |kind| before.objects(kind, None, None).map(|(id, _)| id.key());
     // The flags for which a test has another answer afterwards.
     let differing = |has: [&dyn Fn(&str) -> bool; 2]| {
         let flags = keys(Kind::Flag).filter(|flag| has[0](flag) != has[1](flag));

@@ -42,7 +42,7 @@ pub fn of(object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
 
 /// The same in the words of the object's flag, so that a boolean serves true or false.
 pub fn in_view(view: &Machine, object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
-    let flag = match (object.stored_kind(), after["flag"].as_str()) {
+    let flag = match (object.kind(), after["flag"].as_str()) {
         (Kind::Experiment, Some(key)) => stored::document(view, &ObjectId::flag(key)),
         _ => stored::flag_of(view, object),
     };
@@ -55,10 +55,9 @@ pub fn with_flag(
     before: &Value,
     after: &Value,
 ) -> ObjectDiff {
-    let [old, new] =
-        [before, after].map(|value| Outline::with_flag(flag, object.stored_kind(), value));
+    let [old, new] = [before, after].map(|value| Outline::with_flag(flag, object.kind(), value));
     let mut lines = old.diff(&new);
-    if object.stored_kind() == Kind::Flag && lines.len() > SHOWN_MAX {
+    if object.kind() == Kind::Flag && lines.len() > SHOWN_MAX {
         lines.retain(|line| !line.starts_with(' '));
     }
     match (before, after) {
@@ -77,7 +76,7 @@ pub fn with_flag(
         .chain(&new.subjects)
         .map(|(_, keys)| keys.len())
         .sum();
-    if matches!(object.stored_kind(), Kind::Policy | Kind::Segment)
+    if matches!(object.kind(), Kind::Policy | Kind::Segment)
         && (subjects <= SUBJECTS_MAX || old.subjects == new.subjects)
     {
         diff.before = Some(without_same_subjects(before, after));

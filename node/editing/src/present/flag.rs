@@ -283,14 +283,13 @@ fn progress(flag: &Flag, change: &PendingChange, what: &str) -> String {
 /// The diff from the policy in `other` to the policy `object`, then those that differ of `FLAG/variant` and of the
 /// segments that either uses.
 pub fn compare(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> Vec<ObjectDiff> {
-    let counterpart =
-        |id: &ObjectId| ObjectId::of_kind(id.stored_kind(), Some(other.clone()), id.key()).ok();
+    let counterpart = |id: &ObjectId| ObjectId::new(id.kind(), Some(other.clone()), id.key()).ok();
     let diff = |id: &ObjectId| {
         let theirs = counterpart(id)?;
         let [old, new] = [&theirs, id].map(|id| {
             Outline::with_flag(
                 stored::flag_of(view, id).as_ref(),
-                id.stored_kind(),
+                id.kind(),
                 &stored::value(view, id),
             )
         });

@@ -18,7 +18,7 @@ use pennon_raft_store::command::ObjectId;
 /// An object's name as JSON: `{kind, environment?, key}`.
 pub fn named(object: &ObjectId) -> ObjectName {
     build!(ObjectName {
-        kind: object.stored_kind().as_str().into(),
+        kind: object.kind().as_str().into(),
         environment: object.environment().map(ToString::to_string),
         key: object.key().into()
     })

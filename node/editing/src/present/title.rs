@@ -99,7 +99,7 @@ pub fn event(change: &PendingChange, name: &str) -> String {
 /// Null is an absent object. The object's name is left to the caller.
 pub fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Value) -> String {
     let policy = |value| Some(labelled(flag, Policy::from_json(value).ok()?));
-    let parts = match (object.stored_kind(), before, after) {
+    let parts = match (object.kind(), before, after) {
         (_, _, Value::Null) => vec!["delete".into()],
         (Kind::Policy, ..) if let Some(after) = policy(after) => {
             of_policy(policy(before).as_ref(), &after)
@@ -183,7 +183,7 @@ pub fn short(view: &Machine, change: &PendingChange) -> String {
     let policy = change
         .objects()
         .next()
-        .filter(|object| object.stored_kind() == Kind::Policy);
+        .filter(|object| object.kind() == Kind::Policy);
     let ([write], Some(policy)) = (&change.writes[..], policy) else {
         return of_pending(view, change);
     };

@@ -289,7 +289,7 @@ impl Review<'_> {
             .objects()
             .filter(|_| time(self.change).is_some())
         {
-            let mut related = match object.stored_kind() {
+            let mut related = match object.kind() {
                 Kind::Policy => vec![object.sibling(Kind::Flag)],
                 Kind::Flag => {
                     let environments = self.view.environments().cloned();

@@ -34,7 +34,7 @@ pub fn interrupted<'a>(
 ) -> Vec<Warning> {
     let visible = objects
         .into_iter()
-        .filter(|id| id.stored_kind() == Kind::Pending && caller.may_see_pending(after, id.key())); // I12
+        .filter(|id| id.kind() == Kind::Pending && caller.may_see_pending(after, id.key())); // I12
     let warnings = BTreeSet::from_iter(visible).into_iter().filter_map(|id| {
         if after.version() < version && after.object(id)?.version < version {
             return Some(format!(
@@ -112,7 +112,7 @@ fn inherited(
     text: &str,
     own: Option<&str>,
 ) -> Vec<Warning> {
-    let is_relevant = object.stored_kind() == Kind::Policy && view.unfinished().next().is_some();
+    let is_relevant = object.kind() == Kind::Policy && view.unfinished().next().is_some();
     let Some(environment) = object.environment().filter(|_| is_relevant) else {
         return Vec::new();
     };
@@ -130,12 +130,12 @@ fn inherited(
     let mut new = &dependencies(Policy::parse(text).ok()) - &old;
     let mut unvisited = Vec::from_iter(new.iter().cloned());
     while let Some(used) = unvisited.pop() {
-        let below = match used.stored_kind() {
+        let below = match used.kind() {
             Kind::Policy => dependencies(document(view, &used)),
             _ => {
                 let named = view
                     .object(&used)
-                    .map(|found| segments_named(used.stored_kind(), &found.value));
+                    .map(|found| segments_named(used.kind(), &found.value));
                 let named = named.into_iter().flatten();
                 named
                     .map(|key| ObjectId::segment(environment.clone(), key))
@@ -170,9 +170,9 @@ pub(crate) fn restored(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warni
 /// The running experiments whose rule a write changes or removes.
 fn altered_experiments(before: &Machine, write: &RequestedWrite) -> Vec<Warning> {
     let object = &write.object;
-    let current = before.object(object).filter(|found| {
-        object.stored_kind() == Kind::Policy && found.value.contains("\"experiment\"")
-    });
+    let current = before
+        .object(object)
+        .filter(|found| object.kind() == Kind::Policy && found.value.contains("\"experiment\""));
     let Some(Ok(current)) = current.map(|found| Policy::parse(&found.value)) else {
         return Vec::new();
     };
@@ -202,7 +202,7 @@ fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
         let Operation::Put(text) = &write.operation else {
             return None;
         };
-        let may_have_rule = write.object.stored_kind() == Kind::Policy && text.contains("rollout-");
+        let may_have_rule = write.object.kind() == Kind::Policy && text.contains("rollout-");
         let restored = may_have_rule.then(|| Policy::parse(text).ok())??;
         let current =
             document::<Policy>(before, &write.object).map_or(Vec::new(), |policy| policy.rules);
@@ -225,7 +225,7 @@ fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
             return None;
         };
         let key = write.object.key();
-        let was_hidden = write.object.stored_kind() == Kind::Flag && before.is_server_only(key);
+        let was_hidden = write.object.kind() == Kind::Flag && before.is_server_only(key);
         let is_shown = was_hidden && !Flag::parse(text).ok()?.server_only;
         is_shown.then(|| lint::visible_to_browsers(key))
     });
@@ -241,7 +241,7 @@ pub(crate) fn enabled_in_bulk(
     const NAMED_MAX: usize = 5;
     let policies = values
         .iter()
-        .filter(|(object, _)| object.stored_kind() == Kind::Policy);
+        .filter(|(object, _)| object.kind() == Kind::Policy);
     let disabled = policies.filter_map(|(policy, value)| {
         let found = before.object(policy)?;
         let turns_on = is_enabled(&found.value) == Some(false) && is_enabled((*value)?)?;
@@ -294,7 +294,7 @@ pub(crate) fn foreseen(
         if let Operation::Put(text) = operation {
             found.extend(inherited(before, caller, object, text, own));
         }
-        match (object.stored_kind(), operation) {
+        match (object.kind(), operation) {
             (Kind::Environment, Operation::Put(text))
                 if !before.requires_approval(object.key()) =>
             {
@@ -379,7 +379,7 @@ pub(crate) fn foreseen(
 pub fn can_break(before: &Machine, write: &RequestedWrite) -> bool {
     let is_contested = matches!(write.operation, Operation::Put(_))
         && before.pending_on(&write.object).next().is_some();
-    write.operation == Operation::Delete || write.object.stored_kind() == Kind::Flag || is_contested
+    write.operation == Operation::Delete || write.object.kind() == Kind::Flag || is_contested
 }
 
 /// The pending changes that name one of these objects, and can no longer be applied.

@@ -39,7 +39,7 @@ impl ChangeSet<'_> {
             let edited = edited.get_or_insert_with(|| of_request(view, write));
             let writes = change.writes.iter();
             let writes = writes.filter(|one| one.object().as_ref() == Some(object));
-            let later = writes.flat_map(|one| of_pending(object.stored_kind(), one));
+            let later = writes.flat_map(|one| of_pending(object.kind(), one));
             let both = Vec::from_iter(later.filter(|subject| edited.contains(subject)));
             if !both.is_empty() {
                 found.push(Code::PendingChange.warning(format!(
@@ -65,7 +65,7 @@ fn of_request(view: &Machine, write: &RequestedWrite) -> BTreeSet<String> {
             // The planner has accepted it.
             let value = serde_json::from_str(text).unwrap_or_default();
             let stored = stored::value(view, &write.object);
-            subjects::changed(write.object.stored_kind(), [&stored, &value])
+            subjects::changed(write.object.kind(), [&stored, &value])
         }
         _ => BTreeSet::new(),
     }

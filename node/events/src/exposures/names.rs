@@ -66,7 +66,7 @@ pub(super) fn needs_value(metric: &Metric) -> bool {
 /// By event name, whether every metric that reads it needs a value.
 pub(super) fn needs_by_event(view: &Machine) -> BTreeMap<String, bool> {
     let mut needs = BTreeMap::new();
-    for (id, object) in view.objects_of(Kind::Metric, None, None) {
+    for (id, object) in view.objects(Kind::Metric, None, None) {
         if let Ok(metric) = Metric::parse(&object.value) {
             let event = metric.event(id.key()).to_owned();
             *needs.entry(event).or_insert(true) &= needs_value(&metric);
@@ -81,7 +81,7 @@ pub fn missing_values<'a>(view: &Machine, events: impl Iterator<Item = &'a Event
         Body::Outcome { metric, value, .. } if value.is_nan() => Some(metric.as_str()),
         _ => None,
     }));
-    let metrics = view.objects_of(Kind::Metric, None, None);
+    let metrics = view.objects(Kind::Metric, None, None);
     Vec::from_iter(metrics.filter_map(|(id, object)| {
         let metric = Metric::parse(&object.value).ok().filter(needs_value)?;
         names.take(metric.event(id.key())).map(String::from)
@@ -90,7 +90,7 @@ pub fn missing_values<'a>(view: &Machine, events: impl Iterator<Item = &'a Event
 
 /// Whether a stopped experiment still counts the outcomes with this name, although its metric was edited or deleted.
 pub(super) fn is_awaited(view: &Machine, environment: &EnvironmentKey, event: &str) -> bool {
-    let experiments = view.objects_of(Kind::Experiment, Some(environment), None);
+    let experiments = view.objects(Kind::Experiment, Some(environment), None);
     // The first test saves parsing most of them.
     let configs = experiments
         .filter(|(_, object)| object.value.contains(event))

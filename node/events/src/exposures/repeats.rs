@@ -39,7 +39,7 @@ impl<'a> Repeats<'a> {
     pub(super) fn new(view: &'a Machine) -> Self {
         Self {
             view,
-            has_erasures: view.objects_of(Kind::Erasure, None, None).next().is_some(),
+            has_erasures: view.objects(Kind::Erasure, None, None).next().is_some(),
             phases: BTreeMap::new(),
             buffer: Vec::new(),
         }
@@ -115,7 +115,7 @@ impl<'a> Repeats<'a> {
         if !self.has_erasures {
             return None;
         }
-        let id = ObjectId::of_kind(Kind::Erasure, None, &Erasure::key(&event.subject_key)).ok()?;
+        let id = ObjectId::new(Kind::Erasure, None, &Erasure::key(&event.subject_key)).ok()?;
         let erased_ms = self.view.object(&id)?.updated_ms;
         (erased_ms < event.time_ms).then_some(erased_ms)
     }

@@ -30,18 +30,18 @@ impl Retention {
                 tracing::debug!(%why, "the events of a deleted environment are not dropped yet");
             }
             let default = store.default_budget();
-            let budgets =
-                view.objects_of(Kind::Retention, None, None)
-                    .filter_map(|(id, object)| {
-                        let given = EventRetention::parse(&object.value).ok()?;
-                        Some((
-                            id.key().to_owned(),
-                            Budget {
-                                events: given.events.unwrap_or(default.events),
-                                age: given.days.map_or(default.age, |days| DAY * days),
-                            },
-                        ))
-                    });
+            let budgets = view
+                .objects(Kind::Retention, None, None)
+                .filter_map(|(id, object)| {
+                    let given = EventRetention::parse(&object.value).ok()?;
+                    Some((
+                        id.key().to_owned(),
+                        Budget {
+                            events: given.events.unwrap_or(default.events),
+                            age: given.days.map_or(default.age, |days| DAY * days),
+                        },
+                    ))
+                });
             // The node's health reports a full or failed disk.
             store.maintain(budgets.collect(), now).ok()?;
             let environments = store.environments().into_iter();

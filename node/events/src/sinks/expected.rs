@@ -138,7 +138,7 @@ pub(super) fn open_phases(view: &Machine, environment: &str, now_ms: u64) -> Vec
         return Vec::new();
     };
     let mut queries = Vec::new();
-    for (id, object) in view.objects_of(Kind::Experiment, Some(environment), None) {
+    for (id, object) in view.objects(Kind::Experiment, Some(environment), None) {
         // An experiment that cannot be read, or that lacks a metric, has no results either.
         let Ok(config) = ExperimentConfig::parse(&object.value) else {
             continue;

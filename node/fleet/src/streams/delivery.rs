@@ -402,7 +402,7 @@ fn unreachable(
 /// The environments that these objects can be seen in. One that was deleted is among them: its applications go on with
 /// what they have, for a while.
 pub fn environments_of(view: &View, written: &[ObjectId]) -> Vec<EnvironmentKey> {
-    let of = |object: &ObjectId| match object.stored_kind() {
+    let of = |object: &ObjectId| match object.kind() {
         Kind::Environment => EnvironmentKey::try_from(object.key()).ok(),
         _ => object.environment().cloned(),
     };

@@ -52,7 +52,7 @@ impl Retirements {
         for write in request.writes.iter().filter(|_| request.onto.is_none()) {
             match &write.operation {
                 Operation::Delete => found.add(view, &write.object, None),
-                Operation::Put(text) if write.object.stored_kind() == Kind::Flag => {
+                Operation::Put(text) if write.object.kind() == Kind::Flag => {
                     if view
                         .object(&write.object)
                         .is_none_or(|old| pennon_editing::stored::has_same_values(&old.value, text))
@@ -98,7 +98,7 @@ impl Retirements {
     fn add(&mut self, view: &Machine, object: &ObjectId, value: Option<&Value>) {
         let key = object.key();
         let old = || document::<Flag>(view, &ObjectId::flag(key));
-        let action = match (object.stored_kind(), value) {
+        let action = match (object.kind(), value) {
             (Kind::Environment, None) => {
                 self.deleted.insert(key.into());
                 return;
@@ -123,7 +123,7 @@ impl Retirements {
         for environment in view.environments().filter(is_reached) {
             let flags = self.flags.entry(environment.clone()).or_default();
             // What happens to the flag itself says more than the deletion of its policy.
-            if object.stored_kind() == Kind::Flag || !flags.contains_key(key) {
+            if object.kind() == Kind::Flag || !flags.contains_key(key) {
                 flags.insert(key.into(), action);
             }
         }

@@ -75,7 +75,7 @@ impl Core {
         else {
             return Vec::new();
         };
-        let experiments = view.objects_of(Kind::Experiment, Some(environment), None);
+        let experiments = view.objects(Kind::Experiment, Some(environment), None);
         let running = Vec::from_iter(experiments.filter_map(|(id, found)| {
             // The planner stores no other value.
             let config = ExperimentConfig::parse(&found.value).ok()?;

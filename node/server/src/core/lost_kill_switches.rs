@@ -14,7 +14,7 @@ const WRITE_MAX: Duration = Duration::from_secs(2);
 /// `None` if they were not stored. The caller then tries again.
 pub(super) async fn store(core: &Core, report: LostKillSwitchesCall) -> Option<()> {
     let view = core.view();
-    let mut predecessors = view.objects_of(Kind::Predecessor, None, None);
+    let mut predecessors = view.objects(Kind::Predecessor, None, None);
     let (id, stored) = predecessors.find(|(id, _)| id.key() == report.cluster.to_string())?;
     let mut predecessor = Predecessor::parse(&stored.value).ok()?;
     let known = &mut predecessor.lost_kill_switches;

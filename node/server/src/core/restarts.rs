@@ -156,7 +156,7 @@ fn recent_changes(
         }
         all.extend(lines.into_iter().map(|line| line.change));
     }
-    all.retain(|change| match change.object.stored_kind() {
+    all.retain(|change| match change.object.kind() {
         _ if change.time_ms < from_ms => false,
         // A new flag is not served yet.
         Kind::Flag => change.previous.is_some(),

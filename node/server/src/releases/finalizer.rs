@@ -43,7 +43,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let view = core.view();
         agendas.retain(|id, _| view.object(id).is_some());
         for environment in view.environments() {
-            for (id, object) in view.objects_of(Kind::Experiment, Some(environment), None) {
+            for (id, object) in view.objects(Kind::Experiment, Some(environment), None) {
                 let agenda = agendas.entry(id.clone()).or_default();
                 let read = Some(object.version);
                 if agenda.read == read && agenda.due_ms.is_none_or(|ms| ms > core.sharing.time_ms())

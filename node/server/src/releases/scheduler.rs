@@ -243,7 +243,7 @@ async fn clean(core: &Core, now_ms: u64) {
 /// Ended sign-ins and old finished changes. The latest sign-in of an author or approver stays, so that an admin can still revoke them.
 fn obsolete(view: &Machine, now_ms: u64) -> Vec<ObjectId> {
     let newest_first = |kind| {
-        let mut objects = Vec::from_iter(view.objects_of(kind, None, None));
+        let mut objects = Vec::from_iter(view.objects(kind, None, None));
         objects.sort_by_key(|(_, object)| std::cmp::Reverse(object.version));
         objects.into_iter().map(|(id, _)| id)
     };

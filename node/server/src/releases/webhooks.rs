@@ -35,7 +35,7 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
         let Some(term) = core.webhook_queues.leading_term() else {
             continue;
         };
-        for (object, found) in core.view().objects_of(Kind::Webhook, None, None) {
+        for (object, found) in core.view().objects(Kind::Webhook, None, None) {
             // An edit starts the task again.
             let name = (object.clone(), found.version, term);
             let task = running.remove(&name).or_else(|| {

@@ -169,7 +169,7 @@ impl Shared {
         let view = core.view();
         let policies = view
             .all_objects()
-            .filter(|(id, _)| id.stored_kind() == Kind::Policy);
+            .filter(|(id, _)| id.kind() == Kind::Policy);
         let lost = Vec::from_iter(policies.filter_map(|(policy, _)| {
             let record = view
                 .kill_switch(policy)

@@ -185,8 +185,7 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
     let machine = backup.machine();
     let history = backup.history_len().map_err(|why| unreadable(file, &why))?;
     if !terminal.is_table() {
-        let counts =
-            Kind::ALL.map(|kind| (kind.as_str().to_owned(), machine.count_of(kind).into()));
+        let counts = Kind::ALL.map(|kind| (kind.as_str().to_owned(), machine.count(kind).into()));
         return terminal.value(&json!({
             "file": file.display().to_string(),
             "bytes": backup.len_bytes(),
@@ -229,7 +228,7 @@ fn age_of(backup: &Machine) -> String {
 fn content(machine: &Machine, kinds: &[Kind]) -> Option<String> {
     let counts = kinds
         .iter()
-        .map(|kind| (machine.count_of(*kind), KindSpec::of(*kind)));
+        .map(|kind| (machine.count(*kind), KindSpec::of(*kind)));
     let words = counts.filter_map(|(count, spec)| match count {
         0 => None,
         1 => Some(format!("1 {}", spec.name())),
@@ -256,10 +255,10 @@ fn note_other_cluster(terminal: &Terminal, backup: &Machine) {
 pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(), Failure> {
     let backup = open(&command.file)?;
     let machine = backup.machine();
-    let has_records = machine.count_of(Kind::AppliedFile) > 0;
+    let has_records = machine.count(Kind::AppliedFile) > 0;
     // The cluster's own tokens stay as they are. (I12)
     let wanted = machine.all_objects().filter(|(id, _)| {
-        !id.stored_kind().is_operational() || has_records && id.stored_kind() == Kind::AppliedFile
+        !id.kind().is_operational() || has_records && id.kind() == Kind::AppliedFile
     });
     let wanted = wanted.map(|(id, _)| {
         let mut item = json!(named(id));
@@ -375,7 +374,7 @@ async fn finish(asking: &Asking, backup: &Machine, is_stranding: bool) -> Result
 /// Disables again what a kill switch kept off in the backup, since only a disable writes a record or a hold.
 async fn repeat_kill_switches(asking: &Asking, backup: &Machine) -> Result<(), Failure> {
     let records = backup.all_objects().map(|(id, _)| id);
-    for id in records.filter(|id| id.stored_kind() == Kind::KillSwitch) {
+    for id in records.filter(|id| id.kind() == Kind::KillSwitch) {
         let Some((environment, record)) = id
             .environment()
             .zip(backup.kill_switch(&id.sibling(Kind::Policy)))

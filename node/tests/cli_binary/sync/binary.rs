@@ -38,7 +38,7 @@ impl Binary {
     fn folder(&self, name: &str, id: &ObjectId) -> PathBuf {
         self.pipeline
             .path(name)
-            .join(FOLDERS[usize::from(id.stored_kind() == Kind::Policy)])
+            .join(FOLDERS[usize::from(id.kind() == Kind::Policy)])
     }
 
     fn check_out(&self, name: &str, files: &Objects) {

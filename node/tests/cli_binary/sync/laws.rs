@@ -146,7 +146,7 @@ impl<S: System> Search<S> {
     fn edit(&mut self, object: &ObjectId, value: &mut Value) {
         let variant = *["on", "off"].choose(&mut self.random).unwrap();
         let name = *["a", "b", "c"].choose(&mut self.random).unwrap();
-        if object.stored_kind() == Kind::Flag {
+        if object.kind() == Kind::Flag {
             value["description"] = name.into();
             return;
         }
@@ -202,7 +202,7 @@ impl<S: System> Search<S> {
         } else {
             Kind::Policy
         });
-        let all = objects.iter().filter(|(id, _)| id.stored_kind() == kind);
+        let all = objects.iter().filter(|(id, _)| id.kind() == kind);
         all.choose(&mut self.random)
             .map(|(id, (_, value))| (id.clone(), value.clone()))
     }

@@ -44,7 +44,7 @@ fn write(object: ObjectId, value: &Value) -> RequestedWrite {
 
 fn id_of(name: &pennon_client::api::ObjectName) -> ObjectId {
     let environment = name.environment.as_ref().map(|key| key.parse().unwrap());
-    ObjectId::of_kind(name.kind.parse().unwrap(), environment, &name.key).unwrap()
+    ObjectId::new(name.kind.parse().unwrap(), environment, &name.key).unwrap()
 }
 
 fn by_hand() -> Origin {
@@ -99,7 +99,7 @@ impl Memory {
     /// Whether it was accepted.
     fn commit(&mut self, request: &Request) -> bool {
         let (base, time_ms) = (self.machine.version(), 1_000);
-        match Draft::on(&self.machine).at(time_ms).plan_request(request) {
+        match Draft::on(&self.machine).at(time_ms).plan(request) {
             Planned::Batched(item, Outcome::Written { .. }) => {
                 self.apply(&Command::Batch(Batch {
                     base,
@@ -142,12 +142,10 @@ impl Memory {
             .rev()
             .cloned()
             .collect();
-        let mut disables = self
-            .history
-            .get(&object.sibling(match object.stored_kind() {
-                Kind::Policy => Kind::KillSwitch,
-                kind => kind,
-            }));
+        let mut disables = self.history.get(&object.sibling(match object.kind() {
+            Kind::Policy => Kind::KillSwitch,
+            kind => kind,
+        }));
         let was_disabled = disables
             .take()
             .into_iter()
@@ -163,8 +161,8 @@ impl Memory {
 impl System for Memory {
     fn objects(&self) -> Objects {
         let (prod, kill_switches) = ("prod".parse().unwrap(), self.kill_switches());
-        let flags = self.machine.objects_of(Kind::Flag, None, None);
-        let all = flags.chain(self.machine.objects_of(Kind::Policy, Some(&prod), None));
+        let flags = self.machine.objects(Kind::Flag, None, None);
+        let all = flags.chain(self.machine.objects(Kind::Policy, Some(&prod), None));
         all.map(|(id, found)| {
             let version = found
                 .version
@@ -179,7 +177,7 @@ impl System for Memory {
         let policies = self
             .machine
             .all_objects()
-            .filter(|(id, _)| id.stored_kind() == Kind::Policy);
+            .filter(|(id, _)| id.kind() == Kind::Policy);
         policies
             .filter_map(|(id, _)| Some((id.clone(), self.machine.kill_switch(id)?.version)))
             .collect()
@@ -308,9 +306,7 @@ impl System for Memory {
     fn restore(&mut self) {
         let backup = self.backup.take().unwrap();
         let texts = |is_wanted: fn(Kind) -> bool| {
-            let all = backup
-                .all_objects()
-                .filter(|(id, _)| is_wanted(id.stored_kind()));
+            let all = backup.all_objects().filter(|(id, _)| is_wanted(id.kind()));
             restore::Wanted::from_iter(all.map(|(id, found)| (id.clone(), found.value.clone())))
         };
         let backed_up = texts(|kind| !kind.is_operational());

@@ -43,7 +43,7 @@ impl AppliedFile {
 
     /// The record of an object under a directory's name.
     pub fn id(directory: &str, object: &ObjectId) -> ObjectId {
-        let (kind, key) = (object.stored_kind().as_str(), object.key());
+        let (kind, key) = (object.kind().as_str(), object.key());
         let key = match object.environment() {
             Some(environment) => format!("{directory} {kind} {environment} {key}"),
             None => format!("{directory} {kind} {key}"),
@@ -53,7 +53,7 @@ impl AppliedFile {
 
     /// The directory and the object of a record. `None` for an object of another kind.
     pub fn subject(id: &ObjectId) -> Option<(&str, ObjectId)> {
-        (id.stored_kind() == Kind::AppliedFile).then(|| Self::split(id.key()))?
+        (id.kind() == Kind::AppliedFile).then(|| Self::split(id.key()))?
     }
 
     /// The object of a record, or any other object itself. Rights to a record are those to its object.
@@ -78,7 +78,7 @@ impl AppliedFile {
             Some((environment, key)) => (Some(environment.parse().ok()?), key),
             None => (None, rest),
         };
-        Some((directory, ObjectId::of_kind(kind, environment, key).ok()?))
+        Some((directory, ObjectId::new(kind, environment, key).ok()?))
     }
 
     /// Checks the name of a directory.

@@ -596,7 +596,7 @@ impl StoredValue for PendingChange {
 
     fn check(&self) -> Result<(), Fault> {
         let is_allowed = |write: &PendingWrite| {
-            let kind = write.object().map(|object| object.stored_kind());
+            let kind = write.object().map(|object| object.kind());
             kind.is_some_and(|kind| !kind.is_operational() || kind == Kind::KillSwitch)
         };
         require(

@@ -74,10 +74,7 @@ impl PendingEffect {
             let (kind, key) = name.split_once(' ')?;
             let kind: Kind = kind.parse().ok()?;
             let environment = policy.environment().filter(|_| kind.is_scoped());
-            Some((
-                ObjectId::of_kind(kind, environment.cloned(), key).ok()?,
-                value,
-            ))
+            Some((ObjectId::new(kind, environment.cloned(), key).ok()?, value))
         });
         named.collect()
     }
@@ -132,7 +129,7 @@ impl PendingWrite {
     /// The form in which a requested write is stored.
     pub fn new(object: &ObjectId, op: PendingOp, value: Value) -> Self {
         Self {
-            kind: object.stored_kind().as_str().into(),
+            kind: object.kind().as_str().into(),
             environment: object.environment().map(ToString::to_string),
             key: object.key().into(),
             op,
@@ -163,7 +160,7 @@ impl PendingWrite {
     /// The object. It is `None` only in a value that the leader did not write.
     pub fn object(&self) -> Option<ObjectId> {
         let environment = self.environment.as_deref().and_then(|key| key.parse().ok());
-        ObjectId::of_kind(self.kind.parse().ok()?, environment, &self.key).ok()
+        ObjectId::new(self.kind.parse().ok()?, environment, &self.key).ok()
     }
 
     /// The segments and prerequisite policies that its value names.
@@ -195,7 +192,7 @@ impl PendingWrite {
 
     pub(crate) fn is_of(&self, object: &ObjectId) -> bool {
         self.key == object.key()
-            && self.kind == object.stored_kind().as_str()
+            && self.kind == object.kind().as_str()
             && self.environment.as_deref() == object.environment().map(|key| key.as_str())
     }
 

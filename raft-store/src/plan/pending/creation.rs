@@ -55,7 +55,7 @@ impl Transition<'_> {
                 || salts::would_be_skewed(machine, &objects[0], &self.change) == Some(true);
         }
         self.prepare_shortcut(&objects[0])?;
-        let named = |object: &ObjectId| match object.stored_kind() {
+        let named = |object: &ObjectId| match object.kind() {
             Kind::Environment | Kind::Retention => Some(object.key().to_owned()),
             _ => object.environment().map(ToString::to_string),
         };

@@ -279,9 +279,8 @@ fn names<'o>(objects: impl Iterator<Item = &'o ObjectId>) -> String {
 fn switches(plan: &Plan) -> BTreeMap<ObjectId, (u64, Compact)> {
     let switches = plan.differences.iter().filter_map(|one| {
         let (now, then) = (one.now.as_ref()?, one.then.as_ref()?);
-        let turns_off = one.object.stored_kind() == Kind::Policy
-            && is_enabled(&now.value)?
-            && !is_enabled(then)?;
+        let turns_off =
+            one.object.kind() == Kind::Policy && is_enabled(&now.value)? && !is_enabled(then)?;
         let off = serde_json::from_str::<Value>(&with_enabled(&now.value, false)).ok();
         Some((
             one.object.clone(),

@@ -53,7 +53,7 @@ impl Cluster {
             cluster.add(asking, files, spec.kind, None).await?;
         }
         let environments = cluster.objects.keys();
-        let environments = environments.filter(|object| object.stored_kind() == Kind::Environment);
+        let environments = environments.filter(|object| object.kind() == Kind::Environment);
         // They came from a node, which has no other ones.
         let environments = environments.filter_map(|one| EnvironmentKey::try_from(one.key()).ok());
         for within in environments.collect::<Vec<_>>() {
@@ -74,12 +74,12 @@ impl Cluster {
     /// Forgets the preview environments that have no files.
     pub(super) fn leave_out_previews(&mut self, files: &Files) {
         let previews = self.objects.iter().filter(|(object, held)| {
-            object.stored_kind() == Kind::Environment
+            object.kind() == Kind::Environment
                 && held.value.value()["preview"] == true
                 && !files.has_environment(object.key())
         });
         for name in Vec::from_iter(previews.map(|(object, _)| object.key_arc())) {
-            self.objects.retain(|object, _| match object.stored_kind() {
+            self.objects.retain(|object, _| match object.kind() {
                 Kind::Environment | Kind::Retention => object.key() != &*name,
                 _ => object
                     .environment()
@@ -161,7 +161,7 @@ pub(super) async fn past_of(
 
 /// Whether a policy's kill switch was written at this version. If that is unknown, its file counts as a copy.
 async fn was_disabled_at(asking: &Asking, object: &ObjectId, at: u64) -> bool {
-    let (Kind::Policy, Some(at)) = (object.stored_kind(), Version::new(at)) else {
+    let (Kind::Policy, Some(at)) = (object.kind(), Version::new(at)) else {
         return false;
     };
     let get = ops::GetObjectAt::new(&named(&object.sibling(Kind::KillSwitch)), at);

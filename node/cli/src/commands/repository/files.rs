@@ -233,7 +233,7 @@ impl Files {
             folders.extend(environment.map(|key| folder_of(Kind::Environment, Some(key))));
         }
         for object in self.objects.keys() {
-            if object.stored_kind() == Kind::Environment {
+            if object.kind() == Kind::Environment {
                 folders.insert(folder_of(Kind::Environment, Some(object.key())));
             }
         }
@@ -407,9 +407,8 @@ impl Names {
     fn of<'a>(files: &'a Files, more: impl Iterator<Item = &'a ObjectId> + Clone) -> Names {
         let new = more.filter(|object| !files.objects.contains_key(object));
         let objects = files.objects.keys().chain(new);
-        let name = |object: &ObjectId| {
-            Names::plain(object.stored_kind(), object.environment(), object.key())
-        };
+        let name =
+            |object: &ObjectId| Names::plain(object.kind(), object.environment(), object.key());
         // Of two keys that differ by capitals alone, one has capitals.
         let capitalized = objects
             .clone()
@@ -428,7 +427,7 @@ impl Names {
     /// Whether no other key, of the object or of its environment, differs by capitals alone.
     fn is_alone(&self, object: &ObjectId) -> bool {
         let environment = object.environment();
-        self.is_unique(object.stored_kind(), environment, object.key())
+        self.is_unique(object.kind(), environment, object.key())
             && environment.is_none_or(|of| self.is_unique(Kind::Environment, None, of.as_str()))
     }
 
@@ -438,8 +437,8 @@ impl Names {
     }
 
     fn path(&self, object: &ObjectId) -> PathBuf {
-        let name = self.name(object.stored_kind(), object.environment(), object.key());
-        let folder = KindSpec::of(object.stored_kind()).plural;
+        let name = self.name(object.kind(), object.environment(), object.key());
+        let folder = KindSpec::of(object.kind()).plural;
         let file = fitted(&name, NAME_LEN_MAX - ASIDE.len() - ".json".len()) + ".json";
         match object.environment() {
             Some(environment) => {
@@ -453,7 +452,7 @@ impl Names {
                 .iter()
                 .collect()
             }
-            None if object.stored_kind() != Kind::Environment => [folder, &file].iter().collect(),
+            None if object.kind() != Kind::Environment => [folder, &file].iter().collect(),
             None => [ENVIRONMENTS, &fitted(&name, NAME_LEN_MAX), ENVIRONMENT]
                 .iter()
                 .collect(),

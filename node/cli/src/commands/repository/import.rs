@@ -209,7 +209,7 @@ impl ImportCommand {
                 versions
                     .get(object.key())
                     .copied()
-                    .filter(|_| object.stored_kind() == Kind::Policy)
+                    .filter(|_| object.kind() == Kind::Policy)
             });
             report.version = Some(written.version);
             report.delivery = written.delivery;
@@ -281,7 +281,7 @@ async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failur
         );
     }
     for (object, held) in cluster.objects {
-        if object.stored_kind() == Kind::Policy
+        if object.kind() == Kind::Policy
             && object.environment() == Some(import.environment())
             && let Some(rollout) = rollout_of(asking, &object, &held.value).await?
         {

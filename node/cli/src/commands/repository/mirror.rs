@@ -148,7 +148,7 @@ impl Mirror {
         let is_due = |object: &ObjectId| {
             drops_overrides
                 || is_saved(object)
-                || object.stored_kind() == Kind::Policy && is_saved(&object.sibling(Kind::Flag))
+                || object.kind() == Kind::Policy && is_saved(&object.sibling(Kind::Flag))
         };
         let mut written = BTreeSet::new();
         loop {
@@ -202,7 +202,7 @@ impl Mirror {
         let environments = files
             .objects
             .iter()
-            .filter(|(object, _)| object.stored_kind() == Kind::Environment);
+            .filter(|(object, _)| object.kind() == Kind::Environment);
         let records = environments.map(|(object, file)| {
             let record = json!({"value": file.value.value()});
             Change::new(named(&AppliedFile::id(NAME, object)), Some(record), None)
@@ -260,7 +260,7 @@ pub(super) fn export(
     for Write { object, before, .. } in overrides(files, cluster) {
         let mut value = before.map(|value| value.value());
         if let (Kind::Environment, Some(value), Some(file)) =
-            (object.stored_kind(), &mut value, files.objects.get(object))
+            (object.kind(), &mut value, files.objects.get(object))
         {
             let file = file.value.value();
             for name in SAFEGUARDS.into_iter().filter(|name| !file[name].is_null()) {
@@ -301,13 +301,10 @@ pub(super) fn export(
 fn write<'a>(object: &'a ObjectId, files: &Files, cluster: &Cluster) -> Option<Write<'a>> {
     let held = cluster.objects.get(object);
     let before = held.map(|held| held.value.clone());
-    let after = files
-        .objects
-        .get(object)
-        .map(|file| match object.stored_kind() {
-            Kind::Environment => without_safeguards(&file.value),
-            _ => file.value.clone(),
-        });
+    let after = files.objects.get(object).map(|file| match object.kind() {
+        Kind::Environment => without_safeguards(&file.value),
+        _ => file.value.clone(),
+    });
     (before != after).then(|| Write {
         object,
         version: held.map_or(0, |held| held.version),

@@ -107,7 +107,7 @@ impl Plan {
         let mut by_folder = BTreeMap::<String, Vec<String>>::new();
         for object in ids(objects)? {
             let environment = object.environment().map(|key| key.as_str());
-            let folder = folder_of(object.stored_kind(), environment);
+            let folder = folder_of(object.kind(), environment);
             let keys = by_folder.entry(folder).or_default();
             keys.push(object.key().into());
         }
@@ -192,7 +192,7 @@ impl Plan {
 pub(super) fn with_paths(mut failure: Failure, writes: &[(&ObjectId, Option<PathBuf>)]) -> Failure {
     let missing = failure.problem()["missing"].clone();
     let needs_it = |object: &ObjectId| match missing["kind"].as_str() {
-        Some("flag") => object.stored_kind() == Kind::Policy && missing["key"] == object.key(),
+        Some("flag") => object.kind() == Kind::Policy && missing["key"] == object.key(),
         Some("environment") => {
             object.environment().map(|key| key.as_str()) == missing["key"].as_str()
         }

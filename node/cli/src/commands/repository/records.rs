@@ -46,7 +46,7 @@ async fn each(
         let list = objects(Kind::AppliedFile, None).after(after.as_deref());
         let page = asking.call(list).await?.into_inner();
         for one in page.items {
-            let id = ObjectId::of_kind(Kind::AppliedFile, None, &one.key).ok();
+            let id = ObjectId::new(Kind::AppliedFile, None, &one.key).ok();
             // A newer node may have files of other kinds.
             let Some((directory, object)) = id.as_ref().and_then(AppliedFile::subject) else {
                 continue;

@@ -30,7 +30,7 @@ enum Plan {
 /// `None` cannot happen: only a draft with other change sets defers one.
 fn plan(view: &View, request: &Request, now_ms: u64) -> Option<Plan> {
     let mut draft = Draft::on(view).at(now_ms);
-    match draft.plan_request(request) {
+    match draft.plan(request) {
         Planned::Batched(item, outcome) => {
             let batch = Batch {
                 base: draft.base(),

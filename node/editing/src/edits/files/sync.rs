@@ -144,7 +144,7 @@ fn object_of(name: &api::ObjectName) -> Result<ObjectId, EditError> {
     let kind =
         kind.ok_or_else(|| invalid(format!("objects of kind {:?} have no files", name.kind)))?;
     let environment = name.environment.as_deref().map(str::parse).transpose();
-    ObjectId::of_kind(kind, environment.map_err(invalid)?, &name.key)
+    ObjectId::new(kind, environment.map_err(invalid)?, &name.key)
         .map_err(|why| invalid(format!("the file of {} {:?}: {why}", name.kind, name.key)))
 }
 
@@ -300,7 +300,7 @@ impl Planner<'_> {
             if differs && file.text.is_none() {
                 let mut owners = self.view.owners(&object);
                 owners.retain(|name| Some(*name) != self.directory);
-                if object.stored_kind() == Kind::Environment {
+                if object.kind() == Kind::Environment {
                     self.plan.kept.push(format!(
                         "{object}: it has no file, but sync deletes no environment"
                     ));
@@ -344,7 +344,7 @@ impl Planner<'_> {
     fn spare_kill_switches(&mut self) {
         let mut policies = BTreeSet::new();
         for object in self.merges.keys() {
-            match object.stored_kind() {
+            match object.kind() {
                 Kind::Policy => policies.extend([object.clone()]),
                 Kind::Flag => {
                     let served = self.view.served_by(object).into_iter();

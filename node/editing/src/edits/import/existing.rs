@@ -48,7 +48,7 @@ impl Existing {
         };
         for (object, found) in view.all_objects() {
             let is_here = object.environment() == Some(environment);
-            let is_needed = match object.stored_kind() {
+            let is_needed = match object.kind() {
                 Kind::Flag | Kind::Policy | Kind::Environment | Kind::Setting => true,
                 _ => is_here,
             };
@@ -93,7 +93,7 @@ impl Existing {
     ) -> impl Iterator<Item = &'a ObjectId> {
         self.objects.keys().filter(move |object| {
             object.environment() == Some(environment)
-                && matches!(object.stored_kind(), Kind::Policy | Kind::Segment)
+                && matches!(object.kind(), Kind::Policy | Kind::Segment)
         })
     }
 
@@ -133,7 +133,7 @@ impl Existing {
         let policies = self
             .objects
             .keys()
-            .filter(|object| object.stored_kind() == Kind::Policy);
+            .filter(|object| object.kind() == Kind::Policy);
         for object in policies {
             let Some(environment) = object.environment().filter(|one| *one != except) else {
                 continue;
@@ -197,7 +197,7 @@ pub(super) fn uses(object: &ObjectId, value: &Value) -> Vec<ObjectId> {
         return Vec::new();
     };
     let segment = |key: &str| ObjectId::segment(environment.clone(), key);
-    if object.stored_kind() == Kind::Segment {
+    if object.kind() == Kind::Segment {
         let parsed = Segment::from_stored(value);
         return parsed.unwrap_or_default().segments().map(segment).collect();
     }

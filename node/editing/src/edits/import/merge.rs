@@ -116,7 +116,7 @@ impl Planner<'_> {
 
     pub(super) fn refused(&self, object: &ObjectId, why: &str) -> Verdict {
         let mut verdict = Verdict::new(Status::Refused, why);
-        if object.stored_kind() == Kind::Policy && self.is_imported(object) {
+        if object.kind() == Kind::Policy && self.is_imported(object) {
             verdict.differs = true;
             verdict.details.push(
                 match self
@@ -233,7 +233,7 @@ impl Planner<'_> {
 
     /// Why an existing object is not this project's to write.
     fn conflict(&self, object: &ObjectId, one: &Translated) -> Option<String> {
-        let origin = match (self.origin(object), object.stored_kind()) {
+        let origin = match (self.origin(object), object.kind()) {
             (Origin::OtherSource(source), _) => Origin::OtherSource(source),
             (origin, Kind::Segment) => origin,
             (origin, _) => match self.origin(&ObjectId::flag(object.key())) {

@@ -222,7 +222,7 @@ impl Import {
     /// The flag for which the importer generated this flag or segment.
     fn parent<'a>(&self, object: &'a ObjectId) -> Option<&'a str> {
         let key = Some(object.key()).filter(|_| self.options.vendor == Vendor::Unleash)?;
-        match object.stored_kind() {
+        match object.kind() {
             Kind::Segment => Some(key.rsplit_once("/rollout-")?.0),
             _ => key.strip_suffix("/variant"),
         }
@@ -264,7 +264,7 @@ impl Planner<'_> {
     /// The kill switch that the import must leave in place. It knows none, because it never writes past one.
     fn kill_switch(&self, object: &ObjectId) -> Option<KillSwitch> {
         let record = self.existing.kill_switch(object)?;
-        (object.stored_kind() == Kind::Policy && record.stops(self.import.base())).then_some(record)
+        (object.kind() == Kind::Policy && record.stops(self.import.base())).then_some(record)
     }
 
     /// The project of a flag or segment that is created. What is generated for a flag joins that flag's project.
@@ -279,7 +279,7 @@ impl Planner<'_> {
     }
 
     fn put(&mut self, object: ObjectId, mut value: Value, record: &record::Record) {
-        if matches!(object.stored_kind(), Kind::Flag | Kind::Segment)
+        if matches!(object.kind(), Kind::Flag | Kind::Segment)
             && self.existing.value(&object).is_none()
             && let Some(project) = self.project_of_new(object.key())
         {

@@ -139,12 +139,12 @@ impl Plan {
         let written = self
             .writes
             .iter()
-            .map(|write| (write.object.stored_kind(), write.object.key()));
+            .map(|write| (write.object.kind(), write.object.key()));
         let written = BTreeSet::from_iter(written);
         for (object, verdict) in &mut self.verdicts {
-            let is_defined = object.stored_kind() == Kind::Policy
-                && written.contains(&(Kind::Flag, object.key()));
-            if is_defined || written.contains(&(object.stored_kind(), object.key())) {
+            let is_defined =
+                object.kind() == Kind::Policy && written.contains(&(Kind::Flag, object.key()));
+            if is_defined || written.contains(&(object.kind(), object.key())) {
                 verdict.differs = true;
                 verdict
                     .details
@@ -196,7 +196,7 @@ impl Plan {
             let verdicts = self
                 .verdicts
                 .iter()
-                .filter(|(object, _)| object.stored_kind() == kind);
+                .filter(|(object, _)| object.kind() == kind);
             Vec::from_iter(verdicts.map(|(object, verdict)| {
                 build!(api::ImportedObject {
                     key: object.key().into(),
@@ -251,7 +251,7 @@ impl Plan {
 
 /// `flag f` or `segment s`.
 pub(super) fn short_name(object: &ObjectId) -> String {
-    match object.stored_kind() {
+    match object.kind() {
         Kind::Segment => format!("segment {}", object.key()),
         _ => format!("flag {}", object.key()),
     }

@@ -26,7 +26,7 @@ impl Planner<'_> {
             let is_archived = self
                 .value(&ObjectId::flag(object.key()))
                 .is_some_and(|flag| flag["archived"] == true);
-            verdict.differs = object.stored_kind() == Kind::Policy && !is_archived;
+            verdict.differs = object.kind() == Kind::Policy && !is_archived;
             if self.import.options.prune {
                 match self.obstacle(&object) {
                     Some(why) => verdict.details.push(format!("not pruned: {why}")),
@@ -58,7 +58,7 @@ impl Planner<'_> {
         let mut dropped = Vec::new();
         for object in missing {
             let key = self.import.parent(&object).unwrap_or(object.key());
-            let is_segment = object.stored_kind() == Kind::Segment && key == object.key();
+            let is_segment = object.kind() == Kind::Segment && key == object.key();
             let parent = self
                 .verdicts
                 .get(&self.import.policy(key))
@@ -90,7 +90,7 @@ impl Planner<'_> {
         if value["enabled"] == false && !record.has("enabled", &json!(false)) {
             return Some("it was disabled in Pennon (kill switch)".into());
         }
-        let (fields, current) = match object.stored_kind() {
+        let (fields, current) = match object.kind() {
             Kind::Policy => (
                 &POLICY_FIELDS[..],
                 Policy::from_stored(value).ok()?.to_json(),
@@ -131,7 +131,7 @@ impl Planner<'_> {
         let definition = ObjectId::flag(object.key());
         let written = self.value_or_null(&definition);
         let what = match (
-            object.stored_kind(),
+            object.kind(),
             self.elsewhere.get(object.key()),
             Flag::from_stored(&written),
         ) {
@@ -163,7 +163,7 @@ impl Planner<'_> {
         for object in self
             .uses()
             .into_keys()
-            .filter(|object| object.stored_kind() == Kind::Policy)
+            .filter(|object| object.kind() == Kind::Policy)
         {
             let Some(Ok(policy)) = self.value(&object).as_deref().map(Policy::from_stored) else {
                 continue;
@@ -266,7 +266,7 @@ impl Planner<'_> {
     /// A named project cannot tell which of the flags without a record were its own.
     fn note_unrecorded(&mut self) {
         let is_unclaimed = |object: &&ObjectId| {
-            object.stored_kind() == Kind::Policy
+            object.kind() == Kind::Policy
                 && !self.verdicts.contains_key(*object)
                 && matches!(self.origin(object), Origin::Unrecorded)
         };

@@ -59,7 +59,7 @@ impl Planner<'_> {
             let is_here = |name: &String| name == import.environment().as_str();
             for write in &change.writes {
                 let object = match write.object() {
-                    Some(object) if object.stored_kind() != Kind::Flag => object,
+                    Some(object) if object.kind() != Kind::Flag => object,
                     Some(_) if change.environments.iter().any(is_here) => import.policy(&write.key),
                     _ => continue,
                 };

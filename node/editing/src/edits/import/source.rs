@@ -40,7 +40,7 @@ impl Import {
         let mut objects = Vec::new();
         for object in existing.within(self.environment()) {
             let definition = ObjectId::flag(object.key());
-            if object.stored_kind() == Kind::Segment {
+            if object.kind() == Kind::Segment {
                 let is_generated =
                     self.parent(object).is_some() || object.key().starts_with("unleash-");
                 if is_generated || self.translation.segments.contains_key(object.key()) {
@@ -87,7 +87,7 @@ impl Planner<'_> {
         let Some(value) = existing.value(object) else {
             return Origin::Absent;
         };
-        match (self.record(object), object.stored_kind()) {
+        match (self.record(object), object.kind()) {
             (Some(record), _) if record.source == self.import.source => Origin::ThisSource,
             (Some(record), _) => Origin::OtherSource(record.source),
             (None, Kind::Policy) => match self.origin(&ObjectId::flag(object.key())) {
@@ -127,7 +127,7 @@ impl Planner<'_> {
     /// Whether some flags without a record are not this project's, so that others may not be either.
     pub(super) fn has_unrecorded_project(&self) -> bool {
         let is_unclaimed = |object: &ObjectId| {
-            object.stored_kind() == Kind::Policy
+            object.kind() == Kind::Policy
                 && !self.is_in_file(object)
                 && matches!(self.origin(object), Origin::Unrecorded)
         };
@@ -136,7 +136,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn is_in_file(&self, object: &ObjectId) -> bool {
-        match object.stored_kind() {
+        match object.kind() {
             Kind::Segment => self.import.translation.segments.contains_key(object.key()),
             _ => self.import.translation.flags.contains_key(object.key()),
         }
@@ -241,7 +241,7 @@ impl Planner<'_> {
     fn little_in_common(&self) -> Option<String> {
         let translation = Some(&self.import.translation).filter(|one| !one.is_partial)?;
         let is_vendors = |object: &ObjectId| {
-            object.stored_kind() == Kind::Policy && self.import.parent(object).is_none()
+            object.kind() == Kind::Policy && self.import.parent(object).is_none()
         };
         let mut missing = self.missing();
         missing.retain(|object| is_vendors(object) && !translation.removed.contains(object.key()));

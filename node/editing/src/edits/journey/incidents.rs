@@ -81,7 +81,7 @@ fn backup(world: &World) -> Wanted {
     let objects = world
         .machine
         .all_objects()
-        .filter(|(object, _)| kinds.contains(&object.stored_kind()));
+        .filter(|(object, _)| kinds.contains(&object.kind()));
     objects
         .map(|(object, found)| (object.clone(), found.value.clone()))
         .collect()

@@ -29,7 +29,7 @@ fn whatever_reaches_an_environment_concerns_it() {
         .flat_map(|kind| keys.map(|key| (kind, key)))
     {
         let scope = kind.is_scoped().then(|| environment.clone());
-        let Ok(object) = ObjectId::of_kind(kind, scope, key) else {
+        let Ok(object) = ObjectId::new(kind, scope, key) else {
             continue;
         };
         let reached = world

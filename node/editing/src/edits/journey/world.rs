@@ -200,7 +200,7 @@ impl World {
 
     /// All pending changes, also the finished ones.
     pub(super) fn changes(&self) -> BTreeMap<String, PendingChange> {
-        let all = self.machine.objects_of(Kind::Pending, None, None);
+        let all = self.machine.objects(Kind::Pending, None, None);
         all.map(|(id, found)| (id.key().into(), serde_json::from_str(&found.value).unwrap()))
             .collect()
     }
@@ -538,8 +538,7 @@ impl World {
         let writes = review.changes.iter().map(|change| {
             let name = api::ObjectName::deserialize(change).unwrap();
             let environment = name.environment.map(|key| key.parse().unwrap());
-            let object =
-                ObjectId::of_kind(name.kind.parse().unwrap(), environment, &name.key).unwrap();
+            let object = ObjectId::new(name.kind.parse().unwrap(), environment, &name.key).unwrap();
             match &change["value"] {
                 Value::Null => write(object, Operation::Delete),
                 value => put(object, value),
@@ -583,7 +582,7 @@ impl World {
         }
         request.overrides_approval = matches!(self.manner, Manner::Overriding);
         let before = self.machine.clone();
-        let items = match Draft::on(&before).at(self.now_ms).plan_request(&request) {
+        let items = match Draft::on(&before).at(self.now_ms).plan(&request) {
             Planned::Batched(item, Outcome::Written { .. }) => vec![item],
             Planned::Answered(Outcome::Written { .. }) => return Some(Done::default()),
             _ => return None,

@@ -35,14 +35,14 @@ impl Editor {
             Some(true) => (target, json!({"preview": true})),
             _ => (target, json!({})),
         });
-        for (segment, _) in self.view.objects_of(Kind::Segment, Some(&from), None) {
+        for (segment, _) in self.view.objects(Kind::Segment, Some(&from), None) {
             let mut value = stored::value(&self.view, segment);
             keep_record(&mut value, &Value::Null);
             edited
                 .values
                 .push((ObjectId::segment(to.clone(), segment.key()), value));
         }
-        for (policy, _) in self.view.objects_of(Kind::Policy, Some(&from), None) {
+        for (policy, _) in self.view.objects(Kind::Policy, Some(&from), None) {
             promote::copy_policy(self, policy, &to, false, &mut edited)?;
         }
         let summary = format!("Create {to} with {} from {from}", contents(&edited));
@@ -77,13 +77,13 @@ impl Editor {
         }
         let mut edited = Edited::default();
         for kind in [Kind::Experiment, Kind::Policy, Kind::Segment] {
-            for (object, _) in self.view.objects_of(kind, Some(&key), None) {
+            for (object, _) in self.view.objects(kind, Some(&key), None) {
                 self.check_access(object)?;
                 edited.values.push((object.clone(), Value::Null));
             }
         }
         let summary = format!("Delete {key} with {}", contents(&edited));
-        let retentions = self.view.objects_of(Kind::Retention, None, None);
+        let retentions = self.view.objects(Kind::Retention, None, None);
         let own = retentions.filter(|(object, _)| object.key() == key.as_str());
         edited
             .values
@@ -98,7 +98,7 @@ impl Editor {
     }
 
     fn tokens_only_for(&self, environment: &EnvironmentKey) -> impl Iterator<Item = &str> {
-        let all = self.view.objects_of(Kind::Token, None, None);
+        let all = self.view.objects(Kind::Token, None, None);
         let visible = all.filter(|(object, _)| self.caller.may_see(object)); // I12
         visible.map(|(object, _)| object.key()).filter(move |id| {
             self.view
@@ -140,7 +140,7 @@ fn contents(edited: &Edited) -> String {
         edited
             .values
             .iter()
-            .filter(|(object, _)| object.stored_kind() == kind)
+            .filter(|(object, _)| object.kind() == kind)
             .count()
     };
     let experiments = match count(Kind::Experiment) {

@@ -58,11 +58,9 @@ impl Editor {
         };
         let after = run.draft.machine();
         // The planner chooses the key of a new pending change, and writes it before those that it interrupts.
-        let mut is_action = asked
-            .iter()
-            .any(|object| object.stored_kind() == Kind::Pending);
+        let mut is_action = asked.iter().any(|object| object.kind() == Kind::Pending);
         for Write { object, .. } in &run.writes {
-            let kind = object.stored_kind();
+            let kind = object.kind();
             let is_implied = matches!(
                 kind,
                 Kind::Pending | Kind::Experiment | Kind::KillSwitch | Kind::Alert | Kind::Pause
@@ -77,11 +75,7 @@ impl Editor {
             }
         }
         // Of the actions on a pending change, the cancellation of a rollout moves subjects at once.
-        if !run.compiled.is_empty()
-            || !asked
-                .iter()
-                .any(|object| object.stored_kind() == Kind::Pending)
-        {
+        if !run.compiled.is_empty() || !asked.iter().any(|object| object.kind() == Kind::Pending) {
             self.add_effects(&mut preview, &run);
         }
         let asks = |name: &String| has_setting(&self.view, name, "always_confirm");
@@ -178,7 +172,7 @@ impl Editor {
             let mut draft = Draft::on(&state).at(self.now_ms);
             let mut request = Request::new(writes, Origin::new("review", None));
             request.overrides_approval = true;
-            let planned = (!request.writes.is_empty()).then(|| draft.plan_request(&request));
+            let planned = (!request.writes.is_empty()).then(|| draft.plan(&request));
             let (writes, compiled) = match planned {
                 Some(Planned::Batched(
                     Item {
@@ -198,7 +192,7 @@ impl Editor {
             PlannedStep {
                 state: state.clone(),
                 written: written
-                    .filter(|object| object.stored_kind() != Kind::Pending)
+                    .filter(|object| object.kind() != Kind::Pending)
                     .collect(),
                 compiled,
             }
@@ -221,8 +215,8 @@ impl Editor {
         let mut after = run.draft.machine().clone();
         let mut compiled = run.compiled;
         let mut objects = run.writes.iter().map(|write| &write.object);
-        if let Some(created) = objects
-            .find(|one| one.stored_kind() == Kind::Pending && self.view.object(one).is_none())
+        if let Some(created) =
+            objects.find(|one| one.kind() == Kind::Pending && self.view.object(one).is_none())
             && let Some(change) = after.pending(created.key())
         {
             let review = Review {
@@ -302,7 +296,7 @@ impl Editor {
         // The route checks an action on a pending change.
         let mut writes = request
             .changes()
-            .filter(|write| write.object.stored_kind() != Kind::Pending);
+            .filter(|write| write.object.kind() != Kind::Pending);
         let missing = writes.find_map(|write| {
             let value = match &write.operation {
                 Operation::Put(text) => Some(&**text),
@@ -342,7 +336,7 @@ impl Editor {
         request.origin.request = None;
         // A refusal leaves the draft as it was.
         let mut draft = draft.at(self.now_ms);
-        let mut planned = draft.plan_request(&request);
+        let mut planned = draft.plan(&request);
         let needs_approval = matches!(
             &planned,
             Planned::Answered(Outcome::Refused { refusal, .. }) if matches!(refusal, Refusal::ApprovalRequired(..))
@@ -350,7 +344,7 @@ impl Editor {
         preview.needs_approval = Some(needs_approval);
         if needs_approval {
             request.overrides_approval = true;
-            planned = draft.plan_request(&request);
+            planned = draft.plan(&request);
         }
         let run = match planned {
             Planned::Batched(
@@ -397,7 +391,7 @@ impl Editor {
         };
         let mut written = Vec::from_iter(run.writes.iter().map(|write| write.object.clone()));
         // The pending change that a request creates is no consequence of it.
-        let is_pending = |object: &ObjectId| object.stored_kind() == Kind::Pending;
+        let is_pending = |object: &ObjectId| object.kind() == Kind::Pending;
         let acts = request.changes().any(|write| is_pending(&write.object));
         if let Some(own) = written.iter().position(is_pending).filter(|_| acts) {
             written.remove(own);

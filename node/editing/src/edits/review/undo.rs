@@ -74,13 +74,13 @@ impl Editor {
             Kind::Pending,
         ];
         let cleared = changes.iter().filter(|(change, _)| {
-            change.object.stored_kind() == Kind::KillSwitch && change.value.is_none()
+            change.object.kind() == Kind::KillSwitch && change.value.is_none()
         });
         let cleared =
             Vec::from_iter(cleared.filter_map(|(change, before)| {
                 Some((change.object.clone(), before.value()?.clone()))
             }));
-        changes.retain(|(change, _)| !stays.contains(&change.object.stored_kind()));
+        changes.retain(|(change, _)| !stays.contains(&change.object.kind()));
         let Some((first, _)) = changes.first() else {
             return Err(invalid("the history has no such change that can be undone"));
         };
@@ -158,13 +158,13 @@ impl Editor {
         let written: Value = written.unwrap_or_default();
         let before = before.value().unwrap_or(&Value::Null);
         let current = stored::value(&self.view, object);
-        let merged = match object.stored_kind() {
+        let merged = match object.kind() {
             Kind::Policy => self.undone_policy(change, [&written, before, &current], notes)?,
             _ => merge(&written, before, &current),
         };
         let why = "has a later change to the same part, which its history shows; undo that first";
         let mut merged = merged.ok_or_else(|| EditError::Conflict(object.clone(), why))?;
-        crate::secrets::redact(object.stored_kind(), &mut merged);
+        crate::secrets::redact(object.kind(), &mut merged);
         Ok(merged)
     }
 

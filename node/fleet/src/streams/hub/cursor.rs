@@ -167,7 +167,7 @@ pub(super) mod tests {
         }];
         let origin = Origin::new("t", None);
         let mut draft = Draft::on(machine);
-        let Planned::Batched(item, _) = draft.plan_request(&Request {
+        let Planned::Batched(item, _) = draft.plan(&Request {
             overrides_approval: false,
             writes,
             onto: None,

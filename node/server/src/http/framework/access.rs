@@ -327,7 +327,7 @@ fn refused(call: &Call, caller: &Caller) -> Problem {
 
 /// Says that a write of a change set is not theirs to make.
 pub(crate) fn refused_write(caller: &Caller, at: usize, object: &ObjectId) -> Problem {
-    let needs = match (object.stored_kind(), object.environment()) {
+    let needs = match (object.kind(), object.environment()) {
         (_, Some(environment)) => format!(", which needs the editor role in {environment}"),
         (Kind::Flag, None) => {
             ", which needs the editor role in all environments (\"*\") or for its project"

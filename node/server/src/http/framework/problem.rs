@@ -712,7 +712,7 @@ impl Problem {
         mut current: Option<api::Object>,
     ) -> Self {
         if let Some(current) = &mut current {
-            pennon_editing::secrets::redact(object.stored_kind(), &mut current.value);
+            pennon_editing::secrets::redact(object.kind(), &mut current.value);
         }
         let is = match found {
             Some(version) => format!("it is at version {version}"),

@@ -59,7 +59,7 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
     };
     let text = call.core()?.compute(move || {
         let mut found = Vec::new();
-        for (id, object) in view.objects_of(Kind::Pending, None, None) {
+        for (id, object) in view.objects(Kind::Pending, None, None) {
             let change = PendingChange::parse(&object.value)?;
             // I12
             if caller.may_see_value(id, Some(&object.value)) && is_wanted(&change) {

@@ -135,10 +135,9 @@ async fn disable(
     flag: &str,
     alerts: &[&NotifiedAlert],
 ) -> Result<Option<String>, Problem> {
-    let policy =
-        ObjectId::of_kind(Kind::Policy, Some(environment.clone()), flag).map_err(|why| {
-            Problem::faults(&[Fault::new(format!("/labels/{FLAG_LABEL}"), why.to_string())])
-        })?;
+    let policy = ObjectId::new(Kind::Policy, Some(environment.clone()), flag).map_err(|why| {
+        Problem::faults(&[Fault::new(format!("/labels/{FLAG_LABEL}"), why.to_string())])
+    })?;
     let record = call.core()?.view().alert_record(&policy);
     let mut firings = Vec::from_iter(
         alerts

@@ -156,10 +156,10 @@ impl Filter {
     fn find_near_inputs(&mut self) {
         let Some(inputs) = &self.inputs else { return };
         let keys = BTreeSet::from_iter(inputs.iter().map(ObjectId::key));
-        let stored = self.view.objects_of(Kind::Pending, None, None);
+        let stored = self.view.objects(Kind::Pending, None, None);
         // The search of the text spares most of them the parser, and `takes` drops its false matches.
         let naming = stored.filter(|(_, found)| keys.iter().any(|key| found.value.contains(key)));
-        let applications = self.view.objects_of(Kind::Application, None, None);
+        let applications = self.view.objects(Kind::Application, None, None);
         let near = naming.chain(applications.filter(|_| !self.tags.is_empty()));
         self.near_inputs = near.map(|(id, _)| id.clone()).collect();
     }
@@ -172,7 +172,7 @@ impl Filter {
             || self.actor.is_some()
             || self.search.is_some()
             || self.inputs.is_some();
-        if !is_asked || line.change.object.stored_kind() != Kind::Pending {
+        if !is_asked || line.change.object.kind() != Kind::Pending {
             return Ok(None);
         }
         let value = changes.resolve(line.clone())?.value;
@@ -206,10 +206,10 @@ impl Filter {
         };
         self.caller.may_see_value(object, change.value.as_deref()) // I12
             && self.actor.as_ref().is_none_or(by)
-            && self.kind.is_none_or(|kind| kind == object.stored_kind())
+            && self.kind.is_none_or(|kind| kind == object.kind())
             && self.environment.as_ref().is_none_or(within)
             && self.key.as_ref().is_none_or(|key| key == object.key())
-            && self.inputs.as_ref().is_none_or(|all| objects().any(|one| all.contains(one)) || object.stored_kind() == Kind::Application)
+            && self.inputs.as_ref().is_none_or(|all| objects().any(|one| all.contains(one)) || object.kind() == Kind::Application)
             && pending.is_none_or(|pending| wants_steps || is_decision(pending, change.version))
             && self.to_ms.is_none_or(|to| change.time_ms < to)
             && self.search.as_ref().is_none_or(mentions)
@@ -241,7 +241,7 @@ impl Filter {
         };
         Ok(
             match (
-                object.stored_kind(),
+                object.kind(),
                 object.environment().or(self.environment.as_ref()),
             ) {
                 // The policy's own line says the same, unless the flag was already off or is held.
@@ -318,7 +318,7 @@ impl Filter {
                 }
                 reached = Some(change.version);
                 // Most records only repeat the line of their policy.
-                scanned += usize::from(change.object.stored_kind() != Kind::KillSwitch);
+                scanned += usize::from(change.object.kind() != Kind::KillSwitch);
                 let pending = self.pending_of(changes, &one)?;
                 if self.takes(change, pending.as_ref()) && self.adds_to_policy(changes, change)? {
                     let older = match change.previous {
@@ -391,7 +391,7 @@ fn line(
     let (lines, title) = in_words.unzip();
     let pending = after
         .as_ref()
-        .filter(|_| with_diff && change.object.stored_kind() == Kind::Pending);
+        .filter(|_| with_diff && change.object.kind() == Kind::Pending);
     let pending = pending.and_then(|value| PendingChange::deserialize(value).ok());
     let latest = pending.as_ref().and_then(|pending| {
         let event = pending.timeline.last()?.event.clone();

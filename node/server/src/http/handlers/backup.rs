@@ -106,9 +106,9 @@ impl io::Write for Pieces {
 /// Makes the ground state exactly what is in the body, or says what that would change.
 pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
     let mut wanted = changes::read_body(&call, objects).await?;
-    let is_record = |object: &ObjectId, _: &mut Arc<str>| object.stored_kind() == Kind::AppliedFile;
+    let is_record = |object: &ObjectId, _: &mut Arc<str>| object.kind() == Kind::AppliedFile;
     let records = Arc::new(Wanted::from_iter(wanted.extract_if(.., is_record)));
-    wanted.retain(|object, _| !object.stored_kind().is_operational()); // They stay as they are now. (I12)
+    wanted.retain(|object, _| !object.kind().is_operational()); // They stay as they are now. (I12)
     let backed_up = Arc::new(wanted);
     let is_forced = call.param("force") == Some("true");
     let onto = match call.param("onto").map(str::parse::<Digest>) {
@@ -232,7 +232,7 @@ async fn unfinished(
 /// Whether a kill switch may have passed the restore, which must not undo it by comparing again.
 fn is_disabled_after(difference: &Difference, began: Version) -> bool {
     let mut now = difference.now.iter();
-    difference.object.stored_kind() == Kind::Policy
+    difference.object.kind() == Kind::Policy
         && now.any(|(version, policy)| {
             *version > began && document::is_enabled(policy) == Some(false)
         })
@@ -245,7 +245,7 @@ pub(super) fn note_missing_events(core: &Core, results: &[WriteResult]) {
     };
     let created = results
         .iter()
-        .filter(|one| one.object.stored_kind() == Kind::Experiment && one.previous.is_none());
+        .filter(|one| one.object.kind() == Kind::Experiment && one.previous.is_none());
     for (environment, key) in
         created.filter_map(|one| Some((one.object.environment()?.as_str(), one.object.key())))
     {
@@ -279,7 +279,7 @@ fn done_before(view: &View, request: &RequestId) -> Option<Vec<WriteResult>> {
 fn made(results: &[WriteResult], wanted: &BTreeMap<ObjectId, Arc<str>>) -> Vec<Difference> {
     let made = results
         .iter()
-        .filter(|result| !result.object.stored_kind().is_operational())
+        .filter(|result| !result.object.kind().is_operational())
         .map(|result| Difference {
             object: result.object.clone(),
             now: result.previous.map(|version| (version, "".into())),
@@ -318,7 +318,7 @@ fn answer(
         changed,
         deleted,
         unchanged: wanted.len() - created - changed,
-        tokens_kept: found.count_of(Kind::Token),
+        tokens_kept: found.count(Kind::Token),
         objects: shown.collect(),
         delivery,
         warnings

@@ -53,7 +53,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let ChangeSet { writes, bases } = read_writable(&call).await?;
     let asked = writes
         .iter()
-        .filter(|write| write.object.stored_kind() != Kind::AppliedFile)
+        .filter(|write| write.object.kind() != Kind::AppliedFile)
         .map(|write| (write.object.clone(), write.operation == Operation::Delete));
     let asked = Vec::from_iter(asked);
     let submitted = match call.param("restore") {
@@ -119,7 +119,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
     let writes = read_body(&call, change_set).await?.writes;
     // Planning a token or a pending change would show what only its route may.
     let is_hidden =
-        |object: &&ObjectId| !call.caller.may_see(object) || object.stored_kind().is_operational();
+        |object: &&ObjectId| !call.caller.may_see(object) || object.kind().is_operational();
     if let Some(object) = writes.iter().map(|write| &write.object).find(is_hidden) {
         let caller = access::described(&call.caller);
         return Err(Problem::forbidden(format!(
@@ -387,7 +387,7 @@ impl<'a> Item<'a> {
             .map(|text| serde_json::from_str(text.get()).unwrap_or_default());
         let is_policy = object
             .as_ref()
-            .is_some_and(|one| one.stored_kind() == Kind::Policy);
+            .is_some_and(|one| one.kind() == Kind::Policy);
         let is_edit = is_policy && matches!(operation, Some(Operation::Put(_)));
         if base
             .as_ref()

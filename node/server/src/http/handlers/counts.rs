@@ -156,7 +156,7 @@ pub(super) async fn recent_reads(
 
 /// Clients count only the flag that the application names.
 fn indirect_reads(view: &Machine, environment: &EnvironmentKey, flag: &str) -> Option<String> {
-    let policies = view.objects_of(Kind::Policy, Some(environment), None);
+    let policies = view.objects(Kind::Policy, Some(environment), None);
     let candidates = policies.filter(|(_, object)| object.value.contains("prerequisites"));
     let dependent = candidates.map(|(id, _)| id).find(|id| {
         document::<Policy>(view, id).is_some_and(|policy| {
@@ -258,9 +258,7 @@ pub(super) fn mistakes(
 
 /// The key that differs least, if that is about one letter in four or less.
 fn nearest(view: &Machine, typed: &str) -> Option<String> {
-    let keys = view
-        .objects_of(Kind::Flag, None, None)
-        .map(|(id, _)| id.key());
+    let keys = view.objects(Kind::Flag, None, None).map(|(id, _)| id.key());
     pennon_editing::present::words::nearest(typed, keys).map(Into::into)
 }
 

@@ -94,7 +94,7 @@ pub(super) async fn policy(
     edit: &api::UndoToEdit,
 ) -> Result<EarlierPolicy, Problem> {
     let environment = visible_environment(call, view, &edit.environment)?;
-    let object = ObjectId::of_kind(Kind::Policy, Some(environment), &edit.flag).map_err(invalid)?;
+    let object = ObjectId::new(Kind::Policy, Some(environment), &edit.flag).map_err(invalid)?;
     let version = Version::new(edit.version).filter(|version| *version <= view.version());
     let version = version.ok_or_else(|| invalid("that version is in the future"))?;
     let view = view.clone();
@@ -160,7 +160,7 @@ fn read(
     let (mut disables, mut was_on) = (BTreeMap::new(), BTreeSet::new());
     let reached = walk_back(changes, view, point, |change| {
         let object = &change.object;
-        if object.stored_kind() == Kind::Policy
+        if object.kind() == Kind::Policy
             && concerns(object, &environment)
             && !was_on.contains(object)
         {

@@ -152,7 +152,7 @@ async fn write_now(
                 .iter()
                 .map(|result| (result.object.clone(), false)),
         );
-        written.retain(|(object, _)| matches!(object.stored_kind(), Kind::Policy | Kind::Segment));
+        written.retain(|(object, _)| matches!(object.kind(), Kind::Policy | Kind::Segment));
     }
     Ok(changes::respond(&written, submitted))
 }

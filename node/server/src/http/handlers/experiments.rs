@@ -51,7 +51,7 @@ fn invalid(message: String) -> Problem {
 impl Request {
     async fn new(call: Call) -> Result<Self, Problem> {
         let read = read::environment(&call, Consistency::Linearizable, None).await?;
-        let object = ObjectId::of_kind(
+        let object = ObjectId::new(
             Kind::Experiment,
             Some(read.key.clone()),
             call.segment("experiment").unwrap_or_default(),

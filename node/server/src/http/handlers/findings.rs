@@ -129,7 +129,7 @@ impl Checks<'_> {
 
     /// The objects of a kind that the caller may see.
     fn visible<T: StoredValue>(&self, kind: Kind) -> Result<Vec<(&str, T)>, String> {
-        let all = self.view.objects_of(kind, None, None);
+        let all = self.view.objects(kind, None, None);
         let visible =
             all.filter(|(id, object)| self.call.caller.may_see_value(id, Some(&object.value))); // I12
         visible
@@ -228,7 +228,7 @@ impl Checks<'_> {
             let mut found = Vec::new();
             for (id, object) in environments
                 .iter()
-                .flat_map(|key| view.objects_of(Kind::Experiment, Some(key), None))
+                .flat_map(|key| view.objects(Kind::Experiment, Some(key), None))
             {
                 found.extend(core.experiment_findings(&view, id, &parsed(id, &object.value)?));
             }

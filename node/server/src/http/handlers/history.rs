@@ -178,10 +178,10 @@ impl Values {
             .sum::<usize>();
         let (mut before, mut after) = (before(&change, older.as_ref()), value(&change));
         if let api::Replaced::Value(before) = &mut before {
-            redact(change.object.stored_kind(), before);
+            redact(change.object.kind(), before);
         }
         if let Some(after) = &mut after {
-            redact(change.object.stored_kind(), after);
+            redact(change.object.kind(), after);
         }
         Ok(Shown {
             before,
@@ -338,7 +338,7 @@ impl AsOf {
     fn answer(self, object: &ObjectId, at: Version) -> Result<(Version, api::Object), Problem> {
         match self {
             Self::There(version, mut found) => {
-                redact(object.stored_kind(), &mut found.value);
+                redact(object.kind(), &mut found.value);
                 Ok((version, found))
             }
             absent => Err(absent.problem(object, at)),

@@ -45,7 +45,7 @@ pub(super) async fn check_restored(
     ) in writes.iter().zip(0..)
     {
         // The planner refuses every other write of a record.
-        if let (Kind::KillSwitch, Operation::Put(text)) = (object.stored_kind(), operation)
+        if let (Kind::KillSwitch, Operation::Put(text)) = (object.kind(), operation)
             && let Ok(record) = KillSwitch::parse(text)
         {
             let end = Version::new(record.version.saturating_add(1));
@@ -73,7 +73,7 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
     let mut notes = Vec::new();
     let mut policies = BTreeSet::new();
     for (at, key) in selection.flags.iter().flatten().enumerate() {
-        let policy = ObjectId::of_kind(Kind::Policy, Some(environment.clone()), key);
+        let policy = ObjectId::new(Kind::Policy, Some(environment.clone()), key);
         let located = |why: String| Problem::faults(&[Fault::new(format!("/flags/{at}"), why)]);
         policies.insert(policy.map_err(|why| located(why.to_string()))?);
     }
@@ -155,7 +155,7 @@ fn labelled(
 ) -> Vec<ObjectId> {
     let wanted = || selection.tag.iter().chain(&selection.project);
     let policies = view
-        .objects_of(Kind::Flag, None, None)
+        .objects(Kind::Flag, None, None)
         .filter_map(|(id, found)| {
             // Most definitions cannot match, and are not parsed.
             let may_match = found.value.contains('\\')

@@ -95,7 +95,7 @@ async fn find(
     let may_see = |object: &ObjectId| call.caller.may_see(object);
     for write in writes.iter().filter(|write| may_see(&write.object)) {
         let key = write.object.key();
-        match write.object.stored_kind() {
+        match write.object.kind() {
             Kind::Environment if write.operation == Operation::Delete => {
                 warnings.extend(deleted_events(core, key));
                 warnings.extend(connected_clients(core, key).await);

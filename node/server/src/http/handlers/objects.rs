@@ -38,7 +38,7 @@ pub(crate) fn id_of(
         true => Some(environment?),
         false => None,
     };
-    Some(ObjectId::of_kind(kind, environment, &key).map_err(|why| why.to_string()))
+    Some(ObjectId::new(kind, environment, &key).map_err(|why| why.to_string()))
 }
 
 fn kind_of(call: &Call) -> Result<&'static KindSpec, Problem> {
@@ -113,7 +113,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let search = targeting_search(&call, &view)?;
     let text = core
         .compute(move || {
-            let objects = view.objects_of(kind, environment.as_ref(), after.as_deref());
+            let objects = view.objects(kind, environment.as_ref(), after.as_deref());
             let objects = objects.filter(|(id, _)| {
                 !filter.is_set() || document(&view, id).is_some_and(|flag| filter.matches(&flag))
             });
@@ -209,7 +209,7 @@ fn page<'a>(
         if last.is_some() {
             text.push(',');
         }
-        if id.stored_kind() == Kind::Webhook {
+        if id.kind() == Kind::Webhook {
             let mut webhook = shown(id.key(), object);
             pennon_editing::secrets::redact(Kind::Webhook, &mut webhook.value);
             text += &json::text(&webhook);
@@ -229,7 +229,7 @@ fn page<'a>(
 /// Reads one object. For scoped kinds the environment is in the path.
 pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
     let object = requested(&call).await?;
-    let (view, decided) = match object.stored_kind().is_scoped() {
+    let (view, decided) = match object.kind().is_scoped() {
         true => {
             let read = read::environment(&call, Consistency::Linearizable, None).await?;
             (read.view, read.decided)

@@ -69,7 +69,7 @@ pub(super) async fn defer(
     // These are refused without an index.
     let has_operational = writes
         .iter()
-        .map(|one| one.object.stored_kind())
+        .map(|one| one.object.kind())
         .any(|kind| kind.is_operational() && kind != Kind::AppliedFile);
     let in_list = in_list && !has_operational;
     let writes = deferred(call, writes, bases).await?;
@@ -308,7 +308,7 @@ async fn commit(
     let object = results
         .into_iter()
         .map(|result| result.object)
-        .find(|object| object.stored_kind() == Kind::Pending);
+        .find(|object| object.kind() == Kind::Pending);
     let object = object.ok_or_else(|| Problem::internal("an action has no result"))?;
     let (mut views, now_ms) = (core.views(), core.replica.clock.unix_ms());
     let is_due = |view: &View| {

@@ -353,7 +353,7 @@ async fn last_change(
 
 pub(super) fn shown_change(change: &Change) -> api::LastChange {
     api::LastChange {
-        kind: change.object.stored_kind().as_str().into(),
+        kind: change.object.kind().as_str().into(),
         version: change.version,
         updated_at: time(change.time_ms),
         updated_by: change.origin.actor.to_string(),

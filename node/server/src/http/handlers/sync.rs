@@ -99,7 +99,7 @@ fn past_of(
             .as_ref()
             .and(page.items.last())
             .map(|line| line.version);
-        let was_disabled = object.stored_kind() == Kind::Policy
+        let was_disabled = object.kind() == Kind::Policy
             && Past::skips(&page, since)
             && matches!(
                 AsOf::find(changes, view, &object.sibling(Kind::KillSwitch), at)?,

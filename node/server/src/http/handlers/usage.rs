@@ -68,7 +68,7 @@ pub(crate) async fn cleanup(call: Call) -> Result<Answer, Problem> {
     };
     let visible = Vec::from_iter(view.environments().filter(is_visible).cloned());
     let mut unknown_because = Vec::new();
-    if visible.len() < view.count_of(Kind::Environment) {
+    if visible.len() < view.count(Kind::Environment) {
         unknown_because.push("the token does not cover all environments".to_owned());
     }
     let gathered = join_all(visible.iter().map(|key| gather(core, key, from))).await;
@@ -145,7 +145,7 @@ fn items(
 ) -> Vec<api::FlagUsage> {
     let used = gathered.with_prerequisites(view, environment);
     let items = view
-        .objects_of(Kind::Flag, None, None)
+        .objects(Kind::Flag, None, None)
         .filter_map(|(id, object)| {
             let flag = document::<Flag>(view, id).filter(|flag| !flag.archived)?;
             let (policy, last) = (

@@ -60,11 +60,11 @@ impl Review {
     /// Whether the warnings of a value can depend on other objects or on the previous value.
     fn needs_context(&self, object: &ObjectId, value: &str) -> bool {
         let old = self.before.object(object).map(|found| &*found.value);
-        if object.stored_kind() == Kind::Flag {
+        if object.kind() == Kind::Flag {
             let mut texts = old.into_iter().chain([value]);
             return texts.any(|text| text.contains("server_only") || text.contains("\\u"));
         }
-        object.stored_kind().is_scoped()
+        object.kind().is_scoped()
             && old.is_none_or(|old| [old, value].into_iter().any(document::may_split_or_depend))
     }
 
@@ -90,10 +90,7 @@ impl Review {
         } in results
         {
             let known = self.before.object(object).map(|found| found.version);
-            let is_compared = matches!(
-                object.stored_kind(),
-                Kind::Policy | Kind::Flag | Kind::KillSwitch
-            );
+            let is_compared = matches!(object.kind(), Kind::Policy | Kind::Flag | Kind::KillSwitch);
             let Some(version) = previous.filter(|version| is_compared && Some(*version) != known)
             else {
                 continue;
@@ -115,11 +112,9 @@ impl Review {
         let lifts = !self.request.is_kill_switch()
             && results
                 .iter()
-                .any(|one| one.object.stored_kind() == Kind::KillSwitch);
+                .any(|one| one.object.kind() == Kind::KillSwitch);
         let is_involved = lifts || self.is_involved();
-        let interrupts = results
-            .iter()
-            .any(|one| one.object.stored_kind() == Kind::Pending);
+        let interrupts = results.iter().any(|one| one.object.kind() == Kind::Pending);
         // A project's editor must also learn of a dependency that was added just before the write.
         let is_limited = self.caller.has_limited_roles();
         let core = self.core.clone();

@@ -28,8 +28,7 @@ pub(super) async fn restore_secrets(
     call: &Call,
     write: &mut RequestedWrite,
 ) -> Result<(), Problem> {
-    let (Kind::Webhook, Operation::Put(text)) = (write.object.stored_kind(), &mut write.operation)
-    else {
+    let (Kind::Webhook, Operation::Put(text)) = (write.object.kind(), &mut write.operation) else {
         return Ok(());
     };
     if !text.contains(secrets::REDACTED) {

@@ -238,7 +238,7 @@ pub(super) async fn check_shapes(
         if let Operation::Put(text) = &write.operation
             && text.len() > shape::SMALL_LEN_MAX
         {
-            let (kind, text) = (write.object.stored_kind(), text.clone());
+            let (kind, text) = (write.object.kind(), text.clone());
             let checked = call.core()?.compute(move || shape::check(kind, &text));
             if let Err(faults) = checked.await.map_err(|why| Problem::internal(&why))? {
                 let write = u32::try_from(index).unwrap_or(u32::MAX);
@@ -267,7 +267,7 @@ pub(super) async fn authorize(call: &Call, writes: &[RequestedWrite]) -> Result<
             "an override needs the admin role in every affected environment".into(),
         )); // I13
     }
-    let is_shared = |write: &RequestedWrite| !write.object.stored_kind().is_scoped();
+    let is_shared = |write: &RequestedWrite| !write.object.kind().is_scoped();
     if !caller.token().is_some_and(Token::has_roles) || !writes.iter().any(is_shared) {
         return Ok(());
     }
@@ -275,9 +275,7 @@ pub(super) async fn authorize(call: &Call, writes: &[RequestedWrite]) -> Result<
     let view = confirmed.map_err(|why| Problem::read(&why))?;
     for write in writes {
         let value = match &write.operation {
-            Operation::Put(text) if write.object.stored_kind() != Kind::AppliedFile => {
-                Some(&**text)
-            }
+            Operation::Put(text) if write.object.kind() != Kind::AppliedFile => Some(&**text),
             _ => None,
         };
         if let Some(why) = caller.lacks_reach(&view, &write.object, value) {
@@ -291,7 +289,7 @@ pub(super) async fn authorize(call: &Call, writes: &[RequestedWrite]) -> Result<
 fn check_webhooks(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem> {
     for write in writes
         .iter()
-        .filter(|write| write.object.stored_kind() == Kind::Webhook)
+        .filter(|write| write.object.kind() == Kind::Webhook)
     {
         if let Operation::Put(text) = &write.operation
             && let Ok(webhook) = Webhook::parse(text)

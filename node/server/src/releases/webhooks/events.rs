@@ -61,7 +61,7 @@ pub(super) fn of(view: &Machine, lines: &[Entry], webhook: &Webhook) -> Vec<(usi
     let mut sets: Vec<Vec<&Entry>> = Vec::new();
     for line in lines
         .iter()
-        .filter(|line| !line.change.object.stored_kind().is_operational())
+        .filter(|line| !line.change.object.kind().is_operational())
     {
         match sets
             .iter_mut()
@@ -74,7 +74,7 @@ pub(super) fn of(view: &Machine, lines: &[Entry], webhook: &Webhook) -> Vec<(usi
     let of_kind = |kind| {
         lines
             .iter()
-            .filter(move |line| line.change.object.stored_kind() == kind)
+            .filter(move |line| line.change.object.kind() == kind)
     };
     let overrides = sets.iter().filter(|set| is_direct_override(set, lines));
     sets.iter()
@@ -90,7 +90,7 @@ pub(super) fn of(view: &Machine, lines: &[Entry], webhook: &Webhook) -> Vec<(usi
 
 /// Whether a change of an object could have been an event for a webhook.
 pub(super) fn may_concern(object: &ObjectId, webhook: &Webhook) -> bool {
-    match object.stored_kind() {
+    match object.kind() {
         Kind::Token => wants(webhook, "token"),
         Kind::Pending => ["approval", "rollout", "pending"]
             .iter()
@@ -113,7 +113,7 @@ pub(super) fn sees(webhook: &Webhook, environment: &str) -> bool {
 
 /// The environment that an object is in or is about.
 fn environment_of(object: &ObjectId) -> Option<&str> {
-    match object.stored_kind() {
+    match object.kind() {
         Kind::Environment | Kind::Retention => Some(object.key()),
         _ => object.environment().map(|key| key.as_str()),
     }
@@ -138,7 +138,7 @@ fn is_direct_override(set: &[&Entry], lines: &[Entry]) -> bool {
             .change
             .value
             .as_deref()
-            .filter(|_| line.change.object.stored_kind() == Kind::Pending);
+            .filter(|_| line.change.object.kind() == Kind::Pending);
         let change = change.and_then(|text| PendingChange::parse(text).ok());
         let last = change.as_ref().and_then(|change| change.timeline.last());
         line.change.origin == *origin
@@ -197,7 +197,7 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
     } = &set.first()?.change;
     let describe = |line: &&Entry| {
         let object = &line.change.object;
-        let mut shown = json!({"kind": object.stored_kind().as_str(), "environment": object.environment().map(|key| key.as_str()), "key": object.key(), "op": operation(line)});
+        let mut shown = json!({"kind": object.kind().as_str(), "environment": object.environment().map(|key| key.as_str()), "key": object.key(), "op": operation(line)});
         if let Some(is_enabled) = line.is_enabled {
             shown["enabled"] = is_enabled.into();
         }

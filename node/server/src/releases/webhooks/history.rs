@@ -83,7 +83,7 @@ pub(super) fn read(
     });
     // A large value is rebuilt from the next one, so the newest comes first.
     let entries = lines.into_iter().rev().map(|line| {
-        let kind = line.change.object.stored_kind();
+        let kind = line.change.object.kind();
         let is_deleted = line.change.value.is_none() && !line.omits_value;
         let is_enabled = match kind {
             // The line omits a large value, and such a flag has the most customers.
@@ -128,8 +128,7 @@ fn diff_of(view: &Machine, changes: &Changes, line: &Line) -> io::Result<Option<
             .ok()
     };
     let before = match change.previous {
-        None => matches!(change.object.stored_kind(), Kind::Policy | Kind::Segment)
-            .then_some(Value::Null),
+        None => matches!(change.object.kind(), Kind::Policy | Kind::Segment).then_some(Value::Null),
         Some(previous) => {
             let older = changes.line_before(&change.object, Some(change.version))?;
             older

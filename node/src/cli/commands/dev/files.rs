@@ -154,7 +154,7 @@ fn names(objects: &[ObjectId]) -> String {
 /// The first token turns authentication on, and the files could then no longer be loaded.
 async fn revoke_tokens(asking: &Asking, core: &Core) -> Result<(), Failure> {
     let view = core.view();
-    let tokens = view.objects_of(Kind::Token, None, None);
+    let tokens = view.objects(Kind::Token, None, None);
     let writes =
         tokens.map(|(id, _)| RequestedWrite::new(id.clone(), Operation::Delete, Expected::Any));
     let request = Request::new(writes.collect(), Origin::new("pennon dev", None));

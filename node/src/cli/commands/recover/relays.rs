@@ -137,7 +137,7 @@ async fn read_relay(
 fn warn_of_unasked(asking: &Asking, snapshots: &[(EnvironmentSnapshot, &String)], old: &Machine) {
     for environment in old.environments() {
         let mut tokens = old
-            .objects_of(Kind::Token, None, None)
+            .objects(Kind::Token, None, None)
             .filter_map(|(id, _)| old.token(id.key()));
         let has_relay = tokens.any(|token| token.is_relay() && token.covers(environment.as_str()));
         let is_read = snapshots

@@ -13,7 +13,7 @@ use crate::output::terminal::{
 const NAMED_MAX: usize = 10;
 
 fn name(object: &ObjectId) -> String {
-    match object.stored_kind() {
+    match object.kind() {
         Kind::Policy => object.key().to_owned(),
         _ => format!("segment {}", object.key()),
     }
@@ -23,7 +23,7 @@ pub(super) fn show(terminal: &Terminal, plan: &Plan, report: &ImportReport) -> R
     let (flags, segments): (Vec<_>, Vec<_>) = plan
         .verdicts
         .iter()
-        .partition(|(object, _)| object.stored_kind() == Kind::Policy);
+        .partition(|(object, _)| object.kind() == Kind::Policy);
     let notable = segments
         .iter()
         .filter(|(_, verdict)| !matches!(verdict.status, Status::Exact | Status::Approximated));

@@ -89,7 +89,7 @@ impl<'a> Shared<'a> {
     }
 
     fn owns(&self, object: &ObjectId) -> bool {
-        let kind = object.stored_kind();
+        let kind = object.kind();
         match object.environment() {
             Some(key) => {
                 self.has_folder(kind, Some(key.as_str())) || self.has_folder(kind, Some("*"))
@@ -128,7 +128,7 @@ impl Planner<'_> {
             environments.filter(|key| !shared.has_folder(Kind::Environment, Some(key)));
         let previews = BTreeSet::from_iter(without_files.filter(is_preview));
         for (object, _) in self.view.all_objects() {
-            let kind = object.stored_kind();
+            let kind = object.kind();
             if kind == Kind::Environment || !KindSpec::of(kind).exported {
                 continue;
             }
@@ -388,7 +388,7 @@ impl Objects for After<'_> {
         // A written policy may begin to use it.
         let first = ObjectId::policy(environment.clone(), "");
         let policies = self.written.range(first..).take_while(|(object, _)| {
-            object.stored_kind() == Kind::Policy && object.environment() == Some(environment)
+            object.kind() == Kind::Policy && object.environment() == Some(environment)
         });
         flags.extend(policies.filter_map(|(object, _)| object.key().parse::<FlagKey>().ok()));
         flags.into_iter().collect()

@@ -93,7 +93,7 @@ impl World {
         }
         let origin = Origin::new("test", None);
         let mut draft = Draft::on(&self.machine).at(1_000);
-        match draft.plan_request(&Request::new(writes, origin)) {
+        match draft.plan(&Request::new(writes, origin)) {
             Planned::Batched(item, Outcome::Written { .. }) => {
                 let base = self.machine.version();
                 self.apply(&Command::Batch(Batch {
@@ -179,7 +179,7 @@ impl World {
     /// Leaves everything imported, but without records.
     pub(super) fn remove_records(&mut self) {
         for (object, mut value) in std::mem::take(&mut self.last_imported) {
-            if object.stored_kind() != Kind::Environment {
+            if object.kind() != Kind::Environment {
                 value.as_object_mut().unwrap().shift_remove(IMPORTED);
                 self.put(object.clone(), value.clone());
                 self.last_imported.insert(object, value);

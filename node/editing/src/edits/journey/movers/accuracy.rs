@@ -310,7 +310,7 @@ impl Tally {
         let snapshots = [&before.machine, &after.machine].map(|view| {
             for input in stored::inputs(view, &here, flag)
                 .iter()
-                .filter(|one| one.stored_kind() != Kind::Flag)
+                .filter(|one| one.kind() != Kind::Flag)
             {
                 domain.read(&stored::value(view, input));
             }
@@ -458,14 +458,13 @@ fn ordinary(seeds: Range<u64>, keys: usize) -> Tally {
         let world = world(writes);
         let here = HERE.parse().unwrap();
         let inputs = stored::inputs(&world.machine, &here, FLAG).into_iter();
-        let mut objects = Vec::from_iter(
-            inputs.filter(|one| matches!(one.stored_kind(), Kind::Policy | Kind::Segment)),
-        );
+        let mut objects =
+            Vec::from_iter(inputs.filter(|one| matches!(one.kind(), Kind::Policy | Kind::Segment)));
         objects.push(ObjectId::policy(here, FLAG));
         let object = objects.choose(&mut author.random).unwrap().clone();
         let stored = stored::value(&world.machine, &object);
         let field = *["included", "rules"].choose(&mut author.random).unwrap();
-        let value = match object.stored_kind() {
+        let value = match object.kind() {
             Kind::Segment => with(stored, field, author.segment()[field].take()),
             _ => author.edit(stored),
         };

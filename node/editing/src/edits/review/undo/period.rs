@@ -60,8 +60,7 @@ impl Editor {
         let cancellations = self.cancel_rollouts(&undo)?;
         for object in earlier.changed.keys() {
             let mut value = undo.earlier_value(object);
-            if let (Kind::Policy, Some((version, _))) =
-                (object.stored_kind(), &earlier.changed[object])
+            if let (Kind::Policy, Some((version, _))) = (object.kind(), &earlier.changed[object])
                 && self.is_selected(&undo, object)
                 && managed::rollout(&self.view, object).is_none()
             {
@@ -87,7 +86,7 @@ impl Editor {
                 object,
                 "all environments share it, and its earlier value is gone, so check it by hand",
             );
-            let kind = KindSpec::of(object.stored_kind()).command;
+            let kind = KindSpec::of(object.kind()).command;
             undo.add_command(&format!("{kind} get"), object);
         }
         let mut preview = self.review_valid(&mut undo)?;
@@ -148,7 +147,7 @@ impl Editor {
                 change.summary()
             )));
             let mut draft = Draft::on(&self.view).at(self.now_ms);
-            draft.plan_request(&request);
+            draft.plan(&request);
             reviews.push((key.to_string(), review));
             self.view = draft.machine().clone().into();
         }
@@ -177,12 +176,12 @@ impl Editor {
         }
         if !self.is_selected(undo, object) {
             // The project's flags can use a segment of any other.
-            if object.stored_kind() == Kind::Segment && self.caller.may_see(object) {
+            if object.kind() == Kind::Segment && self.caller.may_see(object) {
                 undo.leave(object, "it is outside the project");
             }
             return;
         }
-        match object.stored_kind() {
+        match object.kind() {
             Kind::Flag if undo.edit.all == Some(true) => self.undo_flag(object, &value, undo),
             Kind::Flag => undo.leave(object, "all environments share its definition"),
             Kind::Environment => undo.leave(object, "its settings have their own undo"),
@@ -204,7 +203,7 @@ impl Editor {
             // A record comes back only with its policy, which the previous round may have left out.
             let mut edited = undo.edited.clone();
             for object in earlier.changed.keys() {
-                if object.stored_kind() == Kind::KillSwitch && self.is_selected(undo, object) {
+                if object.kind() == Kind::KillSwitch && self.is_selected(undo, object) {
                     self.restore_kill_switch(object, undo.earlier_value(object), &mut edited);
                 }
             }
@@ -229,7 +228,7 @@ impl Editor {
     /// Names the pending changes of these objects that lapsed in the period. An undo cannot revive them, since nobody has reviewed them since.
     fn lapsed_since(&self, earlier: &Earlier, values: &[(ObjectId, Value)]) -> Vec<Warning> {
         let undone = BTreeSet::from_iter(values.iter().map(|(object, _)| object));
-        let all = self.view.objects_of(Kind::Pending, None, None);
+        let all = self.view.objects(Kind::Pending, None, None);
         let recent = all.filter(|(id, stored)| {
             stored.version > earlier.version && self.caller.may_see_value(id, Some(&stored.value))
         });
@@ -272,7 +271,7 @@ impl Editor {
 
     /// Whether the change of an object can matter for what the environment serves.
     fn was_served(&self, earlier: &Earlier, object: &ObjectId, then: Option<&str>) -> bool {
-        match object.stored_kind() {
+        match object.kind() {
             Kind::Flag => {
                 let policy = ObjectId::policy(earlier.environment.clone(), object.key_arc());
                 earlier.get(&self.view, &policy).is_some()
@@ -293,7 +292,7 @@ impl Editor {
 
     /// The project of an object or, if it was deleted, the one that it had.
     fn project_since(&self, earlier: &Earlier, object: &ObjectId) -> Option<String> {
-        let owner = match object.stored_kind() {
+        let owner = match object.kind() {
             Kind::Policy | Kind::KillSwitch => object.sibling(Kind::Flag),
             _ => object.clone(),
         };
@@ -442,7 +441,7 @@ impl PeriodUndo<'_> {
     /// These kinds have no undo of their own, so the command has the earlier value.
     fn leave_shared(&mut self, object: &ObjectId, then: &Value) {
         self.explain(object, "all environments share it");
-        let kind = KindSpec::of(object.stored_kind()).command;
+        let kind = KindSpec::of(object.kind()).command;
         if then.is_null() {
             return self.add_command(&format!("{kind} delete"), object);
         }
@@ -467,7 +466,7 @@ impl PeriodUndo<'_> {
     }
 
     fn add_undo_command(&mut self, object: &ObjectId) {
-        let kind = KindSpec::of(object.stored_kind()).command;
+        let kind = KindSpec::of(object.kind()).command;
         let verb = match &self.earlier.changed[object] {
             Some(_) => format!("{kind} undo --to {}", self.earlier.version),
             None => format!("{kind} delete"),
@@ -512,9 +511,8 @@ fn culprit(refusal: &Refusal, values: &[(ObjectId, Value)]) -> Option<(usize, St
             format!("it is in use: {}", users.first()?),
         )),
         Refusal::NotFound { object } => {
-            let at = position(&|one| {
-                one.stored_kind() == Kind::Policy && one.sibling(Kind::Flag) == *object
-            })?;
+            let at =
+                position(&|one| one.kind() == Kind::Policy && one.sibling(Kind::Flag) == *object)?;
             Some((at, "its flag was deleted".into()))
         }
         _ => None,

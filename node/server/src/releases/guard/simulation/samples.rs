@@ -84,7 +84,7 @@ impl RealSamples {
 
     fn commit(&mut self, write: RequestedWrite, time_ms: u64) {
         let request = Request::new(vec![write], Origin::new("simulation", None));
-        let items = match Draft::on(&self.machine).at(time_ms).plan_request(&request) {
+        let items = match Draft::on(&self.machine).at(time_ms).plan(&request) {
             Planned::Batched(item, Outcome::Written { .. }) => vec![item],
             Planned::Answered(Outcome::Written { .. }) => return,
             other => panic!("{other:?}"),
@@ -131,7 +131,7 @@ impl Guard for RealSamples {
             self.record(outcome.subject, outcome.time_ms, body);
         }
         if let Some(ms) = look.watermark_ms {
-            let object = ObjectId::of_kind(Kind::Watermark, "e".parse().ok(), "m").unwrap();
+            let object = ObjectId::new(Kind::Watermark, "e".parse().ok(), "m").unwrap();
             self.commit(
                 put(object, &json!({"complete_until": time(ms)})),
                 look.now_ms,

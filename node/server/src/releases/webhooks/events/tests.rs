@@ -97,7 +97,7 @@ fn a_shared_object_does_not_reveal_the_rest_of_its_change_set() {
 #[test]
 fn another_environment_and_its_retention_are_not_shared_objects() {
     for kind in [Kind::Environment, Kind::Retention] {
-        let object = ObjectId::of_kind(kind, None, "production").unwrap();
+        let object = ObjectId::new(kind, None, "production").unwrap();
         assert!(in_staging(&[line(object, json!({}))]).is_empty());
     }
 }
