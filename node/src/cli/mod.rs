@@ -288,29 +288,29 @@ fn run(mut cli: Cli, matches: &ArgMatches) -> Result<(), Failure> {
             | Command::Cluster(_)
             | Command::Doctor(_)
     );
-    let asking = waits.then(|| cli.connection.asking().ok()).flatten();
+    let context = waits.then(|| cli.connection.context().ok()).flatten();
     let connection = cli.connection.clone();
     let result = runtime.block_on(async {
         if !is_node {
             connection.wait_for_node().await?;
         }
         // With `-o json`, stderr is for the problem document.
-        if let Some(asking) = asking.as_ref().filter(|one| one.terminal.is_table()) {
+        if let Some(context) = context.as_ref().filter(|one| one.terminal.is_table()) {
             for project in &projects(matches) {
-                let _ = hints::check_project(asking, project).await;
+                let _ = hints::check_project(context, project).await;
             }
         }
         let mut running = pin!(dispatch(cli));
         tokio::select! {
             biased;
             result = &mut running => return result,
-            () = hints::why_it_takes_long(asking) => {}
+            () = hints::why_it_takes_long(context) => {}
         }
         running.await
     });
-    let result = result.map_err(|failure| match connection.asking() {
-        Ok(asking) if asking.terminal.is_table() && !is_node => runtime.block_on(
-            options::explained(&asking, &Cli::command(), matches, failure),
+    let result = result.map_err(|failure| match connection.context() {
+        Ok(context) if context.terminal.is_table() && !is_node => runtime.block_on(
+            options::explained(&context, &Cli::command(), matches, failure),
         ),
         _ => failure,
     });
@@ -331,38 +331,38 @@ fn workers() -> usize {
 
 async fn dispatch(cli: Cli) -> Result<(), Failure> {
     let connection = &cli.connection;
-    let asking = || connection.asking();
+    let context = || connection.context();
     match cli.command {
         Command::Serve(command) => serve::run(*command).await,
         Command::Relay(command) => relay::run(*command, connection).await,
         Command::Dev(command) => dev::run(command, connection.terminal()).await,
-        Command::Object(command) => objects::run(command, asking()?).await,
+        Command::Object(command) => objects::run(command, context()?).await,
         Command::Init(command) => command.run(connection.terminal()),
         Command::Tls(command) => tls::run(command, connection.terminal()),
-        Command::Change(command) => write::change(command, asking()?).await,
-        Command::Export(command) => repository::export(command, asking()?).await,
-        Command::Diff(command) => repository::compare(command, asking()?).await,
-        Command::Sync(command) => repository::sync(command, asking()?).await,
-        Command::Apply(command) => repository::apply(command, asking()?).await,
-        Command::Import(command) => command.run(&asking()?).await,
-        Command::Replay(command) => command.run(&asking()?).await,
-        Command::Rule(command) => command.run(&asking()?).await,
-        Command::Undo(command) => command.run(&asking()?).await,
-        Command::Rollout(command) => command.run(&asking()?).await,
-        Command::Login(command) => command.run(&asking()?).await,
-        Command::Logout => login::logout(&asking()?).await,
-        Command::Whoami => login::whoami(&asking()?).await,
-        Command::Clients(command) => command.run(&asking()?).await,
-        Command::Audit(command) => command.run(asking()?).await,
-        Command::Events(command) => command.run(&asking()?).await,
-        Command::Eval(command) => evaluate::run(command, asking()?).await,
-        Command::Explain(command) => explain::run(command, asking()?).await,
-        Command::Status(command) => delivery::status(command, asking()?).await,
-        Command::Watch(command) => watch::run(command, asking()?).await,
-        Command::Cluster(command) => cluster::run(command, asking()?).await,
-        Command::Doctor(command) => doctor::run(command, asking()?).await,
-        Command::Backup(command) => backup::backup(command, asking()?).await,
-        Command::Restore(command) => backup::restore(command, asking()?).await,
+        Command::Change(command) => write::change(command, context()?).await,
+        Command::Export(command) => repository::export(command, context()?).await,
+        Command::Diff(command) => repository::compare(command, context()?).await,
+        Command::Sync(command) => repository::sync(command, context()?).await,
+        Command::Apply(command) => repository::apply(command, context()?).await,
+        Command::Import(command) => command.run(&context()?).await,
+        Command::Replay(command) => command.run(&context()?).await,
+        Command::Rule(command) => command.run(&context()?).await,
+        Command::Undo(command) => command.run(&context()?).await,
+        Command::Rollout(command) => command.run(&context()?).await,
+        Command::Login(command) => command.run(&context()?).await,
+        Command::Logout => login::logout(&context()?).await,
+        Command::Whoami => login::whoami(&context()?).await,
+        Command::Clients(command) => command.run(&context()?).await,
+        Command::Audit(command) => command.run(context()?).await,
+        Command::Events(command) => command.run(&context()?).await,
+        Command::Eval(command) => evaluate::run(command, context()?).await,
+        Command::Explain(command) => explain::run(command, context()?).await,
+        Command::Status(command) => delivery::status(command, context()?).await,
+        Command::Watch(command) => watch::run(command, context()?).await,
+        Command::Cluster(command) => cluster::run(command, context()?).await,
+        Command::Doctor(command) => doctor::run(command, context()?).await,
+        Command::Backup(command) => backup::backup(command, context()?).await,
+        Command::Restore(command) => backup::restore(command, context()?).await,
         Command::Recover(command) => command.run(connection).await,
         Command::Schema(command) => command.run(&connection.terminal()),
         Command::Completions(args) => args.run(command(), &connection.terminal()),
@@ -398,7 +398,7 @@ mod tests {
         ] {
             let cli = Cli::try_parse_from(line.split(' ')).unwrap();
             assert_eq!(
-                cli.connection.asking().unwrap().urls,
+                cli.connection.context().unwrap().urls,
                 ["http://a:1", "http://b:2"]
             );
         }

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::input::values::past_time;
 use crate::output::differ::print_lines;
 use crate::output::terminal::{Cell, Paint, Terminal, object_name, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::scope;
 
 #[derive(Args, Debug)]
@@ -86,8 +86,8 @@ impl AuditCommand {
     }
 
     /// Lists the changes, from the newest.
-    pub async fn run(&self, asking: Asking) -> Result<(), Failure> {
-        let env = self.environment(&asking.terminal)?;
+    pub async fn run(&self, context: CliContext) -> Result<(), Failure> {
+        let env = self.environment(&context.terminal)?;
         let before = self.before.map(|version| version.to_string());
         let since_version = self
             .since
@@ -99,7 +99,7 @@ impl AuditCommand {
             let time = text.as_deref().map(past_time).transpose();
             time.map_err(|why| Failure::other(format!("{option}: {why}")))
         };
-        let in_words = env.is_some() && asking.terminal.is_table();
+        let in_words = env.is_some() && context.terminal.is_table();
         let list = ops::ListAudit::new()
             .diff(in_words.then_some("lines"))
             .search(self.search.as_deref())
@@ -112,14 +112,14 @@ impl AuditCommand {
             .from(time("--from", &self.from)?.as_deref().or(since_time))
             .to(time("--to", &self.to)?.as_deref())
             .before(before.as_deref())
-            .values(asking.values());
-        let audit = asking.admin.call_first(list, self.limit).await?;
-        if !asking.terminal.is_table() {
+            .values(context.values());
+        let audit = context.admin.call_first(list, self.limit).await?;
+        if !context.terminal.is_table() {
             let mut body = audit.json();
             // It counts only the last page.
             body.as_object_mut()
                 .map(|fields| fields.shift_remove("scanned"));
-            return asking.terminal.value(&body);
+            return context.terminal.value(&body);
         }
         let header = ["VERSION", "WHEN", "WHO", "WHAT", "OBJECT", "WHY"];
         let Audit {
@@ -131,11 +131,11 @@ impl AuditCommand {
         match in_words && !lines.is_empty() {
             true => lines
                 .into_iter()
-                .try_for_each(|line| print_in_words(&asking.terminal, line))?,
-            false => print_rows(&asking, &header, lines.into_iter().map(row))?,
+                .try_for_each(|line| print_in_words(&context.terminal, line))?,
+            false => print_rows(&context, &header, lines.into_iter().map(row))?,
         }
         if let Some(version) = rest.first().map(|line| line.version.get()) {
-            asking.terminal.note(format!(
+            context.terminal.note(format!(
                 "{} more in version {version}: --since {} --before {} --limit 10000",
                 rest.len(),
                 version - 1,
@@ -143,7 +143,7 @@ impl AuditCommand {
             ));
         }
         if let Some(next) = next {
-            asking.terminal.note(format!("Next page: --before {next}"));
+            context.terminal.note(format!("Next page: --before {next}"));
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use super::write::consent::{LiveWrite, Output, Proposal, Question};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::add_to_result;
 use crate::output::warnings;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use pennon_editing::compact::Compact;
 
 /// The most JSON bytes that are sent as the only change set.
@@ -147,9 +147,9 @@ impl<'a> ChangeSets<'a> {
     }
 
     /// Says so if there are several. Call it before asking for confirmation.
-    pub fn announce(&self, asking: &Asking) {
+    pub fn announce(&self, context: &CliContext) {
         if !self.is_atomic() {
-            asking.terminal.note(format!(
+            context.terminal.note(format!(
                 "{} writes need {} change sets. Each is atomic, but clients see the states in \
                  between.",
                 self.writes.len(),
@@ -161,7 +161,7 @@ impl<'a> ChangeSets<'a> {
     /// Sends the change sets in order. Pointers in the result, and in a failure, start with an index into the writes.
     pub async fn post(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         why: &WriteArgs,
         restores: bool,
     ) -> Result<Posted, Failure> {
@@ -182,7 +182,7 @@ impl<'a> ChangeSets<'a> {
             let continues = restores && !is_last && why.base.is_some();
             let post = post.base(why.base).continues(continues.then_some(true));
             let post = post.backup_version(self.backup_version);
-            let sent = why.send(asking, post).await;
+            let sent = why.send(context, post).await;
             let response = match sent.map_err(|failure| failure.with_places(relocated)) {
                 Ok(response) => response,
                 Err(failure) if done == 0 => return Err(failure),
@@ -212,7 +212,7 @@ impl<'a> ChangeSets<'a> {
                 });
             }
             // Now, because the next change set may fail or the command be interrupted.
-            warnings::report_general(&asking.terminal, &written.warnings);
+            warnings::report_general(&context.terminal, &written.warnings);
             all.results.extend(written.results);
             for mut warning in written.warnings {
                 warning.pointer = relocated(&warning.pointer).unwrap_or_default();
@@ -220,7 +220,7 @@ impl<'a> ChangeSets<'a> {
             }
             all.version = written.version;
             all.delivery = written.delivery;
-            asking.terminal.note(format!(
+            context.terminal.note(format!(
                 "change set {} of {}: version {}",
                 done + 1,
                 self.sets.len(),
@@ -241,25 +241,25 @@ impl<'a> ChangeSets<'a> {
     /// With `is_agreed`, nobody waits for the review. The writes return its warnings too, so they are not sent twice.
     pub(crate) async fn consent(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         why: &WriteArgs,
         question: Question,
         is_agreed: bool,
     ) -> Result<WriteArgs, Failure> {
-        let preview = self.check(asking, why, is_agreed).await?;
+        let preview = self.check(context, why, is_agreed).await?;
         let proposal = Proposal {
             preview: &preview,
             output: Output::Stderr,
             write: self.live_write(why, question),
             question,
         };
-        proposal.consent(asking, why).await
+        proposal.consent(context, why).await
     }
 
     /// Runs only the gate, for writes that were agreed to before some of them were made.
     pub(crate) async fn gate(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         why: &WriteArgs,
     ) -> Result<WriteArgs, Failure> {
         let proposal = Proposal {
@@ -268,7 +268,7 @@ impl<'a> ChangeSets<'a> {
             write: self.live_write(why, Question::Never),
             question: Question::Never,
         };
-        proposal.consent(asking, why).await
+        proposal.consent(context, why).await
     }
 
     fn live_write(&self, why: &WriteArgs, question: Question) -> LiveWrite<ops::PostChanges> {
@@ -284,17 +284,17 @@ impl<'a> ChangeSets<'a> {
     /// The review to show. Fails if a limited role does not allow the writes, and a dry run also where they would.
     async fn check(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         why: &WriteArgs,
         is_agreed: bool,
     ) -> Result<Preview, Failure> {
         if self.writes.is_empty() {
             return Ok(Preview::default());
         }
-        let session = asking.call(ops::GetSession::new()).await;
+        let session = context.call(ops::GetSession::new()).await;
         if session.is_ok_and(|one| one.limited_roles.is_some()) {
             for set in &self.sets {
-                asking
+                context
                     .question(ops::CheckChanges::new(&self.body(set)))
                     .await?;
             }
@@ -302,7 +302,7 @@ impl<'a> ChangeSets<'a> {
             return Ok(Preview::default());
         }
         self.check_deferrable(why)?;
-        let mut preview = self.review(asking, why.is_dry_run()).await?;
+        let mut preview = self.review(context, why.is_dry_run()).await?;
         let warnings = &mut preview.warnings;
         let is_allowed = !warnings.iter().any(|one| one.is(Code::Forbidden));
         warnings.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
@@ -310,7 +310,7 @@ impl<'a> ChangeSets<'a> {
             warnings.retain(|one| !one.is(Code::ApprovalRequired) && !one.is(Code::PendingChange));
         }
         if why.is_dry_run() && (why.is_override || why.is_deferred() && is_allowed) {
-            warnings.extend(self.try_options(asking, why).await?);
+            warnings.extend(self.try_options(context, why).await?);
         }
         Ok(preview)
     }
@@ -318,12 +318,12 @@ impl<'a> ChangeSets<'a> {
     /// The review without the warnings that the plan shows beside their values. In JSON, who moves joins the result instead.
     pub(crate) async fn review(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         is_dry_run: bool,
     ) -> Result<Preview, Failure> {
-        let mut preview = self.preview(asking, is_dry_run).await?;
+        let mut preview = self.preview(context, is_dry_run).await?;
         preview.warnings.retain(|one| one.pointer.is_empty());
-        if let Some(movers) = preview.movers.take_if(|_| !asking.terminal.is_table()) {
+        if let Some(movers) = preview.movers.take_if(|_| !context.terminal.is_table()) {
             add_to_result("movers", json!(movers));
         }
         Ok(preview)
@@ -332,7 +332,7 @@ impl<'a> ChangeSets<'a> {
     /// If the node cannot review the writes, a dry run is told so.
     pub(crate) async fn preview(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         is_dry_run: bool,
     ) -> Result<Preview, Failure> {
         if self.writes.is_empty() {
@@ -349,7 +349,7 @@ impl<'a> ChangeSets<'a> {
         }
         let all = Vec::from_iter(0..self.writes.len());
         let review = ops::ReviewChanges::new(&self.body(&all));
-        match asking.question(review).await {
+        match context.question(review).await {
             Ok(preview) => Ok(preview.into_inner()),
             Err(failure) if failure.exit() == Exit::Denied || failure.is(Code::TooLarge) => {
                 unreviewed(&failure.refusal().detail)
@@ -367,10 +367,14 @@ impl<'a> ChangeSets<'a> {
     }
 
     /// Has the node check a time, a request or an override. Returns what it means for pending changes.
-    async fn try_options(&self, asking: &Asking, why: &WriteArgs) -> Result<Vec<Warning>, Failure> {
+    async fn try_options(
+        &self,
+        context: &CliContext,
+        why: &WriteArgs,
+    ) -> Result<Vec<Warning>, Failure> {
         let first = &self.sets[0];
         let post = why.on(ops::PostChanges::new(&self.body(first)));
-        let previewed = asking.question(DryRun::new(post)).await;
+        let previewed = context.question(DryRun::new(post)).await;
         let preview = previewed
             .map_err(|failure| failure.with_places(|pointer| relocated(first, pointer)))?;
         let warnings = preview.into_inner().warnings.into_iter();

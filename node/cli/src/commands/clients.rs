@@ -9,7 +9,7 @@ use pennon_editing::findings::clients::{incomplete, is_service, unknown_refused}
 use super::lists::{moment, print_rows};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Cell, Paint, counted, or_dash, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
 pub struct ClientsCommand {
@@ -53,14 +53,14 @@ struct ForgetCommand {
 }
 
 impl ForgetCommand {
-    async fn run(&self, asking: &Asking, env: &str) -> Result<(), Failure> {
+    async fn run(&self, context: &CliContext, env: &str) -> Result<(), Failure> {
         let target = build!(ForgetTarget {
             client: self.client.clone(),
             service: self.service.clone(),
             relay: self.relay.clone()
         });
         let forget = ops::ForgetClients::new(env, &target).dry_run(self.dry_run.then_some(true));
-        let forgotten = asking
+        let forgotten = context
             .call(forget)
             .await
             .map_err(|failure| match self.client {
@@ -84,23 +84,23 @@ impl ForgetCommand {
             "{verb} {} ({clients}) until it is heard again",
             shown(&name)
         );
-        asking.terminal.result(&forgotten.json(), text)
+        context.terminal.result(&forgotten.json(), text)
     }
 }
 
 impl ClientsCommand {
-    pub async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(&self, context: &CliContext) -> Result<(), Failure> {
         let Some(env) = &self.env else {
             return Err(Failure::usage(
                 "an environment is required: pass --env ENV, or set PENNON_ENV",
             ));
         };
         if let Some(ClientsAction::Forget(command)) = &self.action {
-            return command.run(asking, env).await;
+            return command.run(context, env).await;
         }
         let mut last = None;
         loop {
-            let (found, answering) = asking.call_freshest(|| ops::ListClients::new(env)).await?;
+            let (found, answering) = context.call_freshest(|| ops::ListClients::new(env)).await?;
             let found = found.into_inner();
             let mut compared = found.clone();
             for client in compared.items.iter_mut().chain(&mut compared.others) {
@@ -108,7 +108,7 @@ impl ClientsCommand {
             }
             if last.replace(compared) != last {
                 answering.warn_of_lag();
-                print_clients(asking, &found)?;
+                print_clients(context, &found)?;
             }
             if !self.watch {
                 return Ok(());
@@ -118,12 +118,12 @@ impl ClientsCommand {
     }
 }
 
-fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(list);
+fn print_clients(context: &CliContext, list: &ClientList) -> Result<(), Failure> {
+    if !context.terminal.is_table() {
+        return context.terminal.value(list);
     }
     let behind = list.items.iter().filter(|one| one.lag > 0).count();
-    asking.terminal.line(format!(
+    context.terminal.line(format!(
         "{} of {} clients have version {}",
         list.total.saturating_sub(behind),
         list.total,
@@ -145,19 +145,19 @@ fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
     let header = [
         "CLIENT", "NODE", "STATE", "VERSION", "LAG", "SERVICE", "LIBRARY", "TOKEN",
     ];
-    print_rows(asking, &header, present.chain(others).map(client_row))?;
+    print_rows(context, &header, present.chain(others).map(client_row))?;
     if !exited.is_empty() {
         let line = format!("{} probably exited in the last 10 minutes", exited.len());
-        asking.terminal.line(line)?;
+        context.terminal.line(line)?;
     }
     if let more @ 1.. = list.others_total.saturating_sub(list.others.len()) {
-        asking.terminal.line(format!("{more} more are gone"))?;
+        context.terminal.line(format!("{more} more are gone"))?;
     }
     if let Some(count) = list.unknown_refused {
-        asking.terminal.line(unknown_refused(count))?;
+        context.terminal.line(unknown_refused(count))?;
     }
     if list.others_incomplete == Some(true) || list.missing_members.is_some() {
-        asking.terminal.line(shown(&incomplete(list)))?;
+        context.terminal.line(shown(&incomplete(list)))?;
     }
     Ok(())
 }

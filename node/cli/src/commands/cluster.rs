@@ -14,7 +14,7 @@ use super::lists::moment;
 use super::write::{DRY_RUN, DryRunArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};
-use crate::remote::connection::{Asking, parse_duration};
+use crate::remote::connection::{CliContext, parse_duration};
 use crate::signals::Signals;
 
 /// Digits of a digest in the table: enough to see that two differ.
@@ -107,42 +107,42 @@ pub struct StatusArgs {
 }
 
 /// `pennon cluster`.
-pub async fn run(command: ClusterCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn run(command: ClusterCommand, context: CliContext) -> Result<(), Failure> {
     match command {
-        ClusterCommand::Status(args) if args.watch => watch(&asking, args.interval).await,
-        ClusterCommand::Status(_) => once(&asking).await,
+        ClusterCommand::Status(args) if args.watch => watch(&context, args.interval).await,
+        ClusterCommand::Status(_) => once(&context).await,
         ClusterCommand::Promote(MemberArgs { member, dry }) => {
-            change(&asking, dry, ops::PromoteMember::new(&member)).await
+            change(&context, dry, ops::PromoteMember::new(&member)).await
         }
         ClusterCommand::Demote(MemberArgs { member, dry }) => {
-            change(&asking, dry, ops::DemoteMember::new(&member)).await
+            change(&context, dry, ops::DemoteMember::new(&member)).await
         }
         ClusterCommand::Remove(MemberArgs { member, dry }) => {
-            change(&asking, dry, ops::RemoveMember::new(&member)).await
+            change(&context, dry, ops::RemoveMember::new(&member)).await
         }
         ClusterCommand::Add(args) => {
             let dry = args.joining.dry;
-            caught_up(&asking, &args.member, &args.joining).await?;
+            caught_up(&context, &args.member, &args.joining).await?;
             match args.learner {
-                true if dry.dry_run => asking.terminal.result(&json!({}), DRY_RUN),
+                true if dry.dry_run => context.terminal.result(&json!({}), DRY_RUN),
                 true => Ok(()),
-                false => change(&asking, dry, ops::PromoteMember::new(&args.member)).await,
+                false => change(&context, dry, ops::PromoteMember::new(&args.member)).await,
             }
         }
-        ClusterCommand::Replace(args) => replace(&asking, &args).await,
+        ClusterCommand::Replace(args) => replace(&context, &args).await,
         ClusterCommand::TransferLeader { member, dry } => {
             let transfer = ops::TransferLeader::new().to(member.as_deref());
-            change(&asking, dry, transfer).await
+            change(&context, dry, transfer).await
         }
     }
 }
 
 async fn change(
-    asking: &Asking,
+    context: &CliContext,
     dry: DryRunArgs,
     operation: impl Operation<Response = MemberChanged>,
 ) -> Result<(), Failure> {
-    let changed = dry.call(asking, operation).await?;
+    let changed = dry.call(context, operation).await?;
     let became = match changed.role.as_str() {
         "voter" => "is now a voter",
         "leader" => "is now the leader",
@@ -151,12 +151,12 @@ async fn change(
             "was removed and will shut down; delete its data directory before it rejoins. With autopilot it rejoins by itself unless you stop it"
         }
     };
-    asking.print(&changed, format!("{} {became}", shown(&changed.name)))
+    context.print(&changed, format!("{} {became}", shown(&changed.name)))
 }
 
 /// A vote for the new one, then the old one goes: at no time are there fewer voters than before.
-async fn replace(asking: &Asking, args: &ReplaceArgs) -> Result<(), Failure> {
-    let before = asking.admin.cluster().await?;
+async fn replace(context: &CliContext, args: &ReplaceArgs) -> Result<(), Failure> {
+    let before = context.admin.cluster().await?;
     let Some(old) = before.member(&args.old) else {
         let text = format!("member not found: {}", args.old);
         return Err(Failure::new(Exit::NotFound, text));
@@ -167,25 +167,25 @@ async fn replace(asking: &Asking, args: &ReplaceArgs) -> Result<(), Failure> {
             Failure::usage(text).hint("Start the new node with --learner and another --name.")
         );
     }
-    caught_up(asking, &args.new, &args.joining).await?;
-    let (now, dry) = (asking.admin.cluster().await?, args.joining.dry);
+    caught_up(context, &args.new, &args.joining).await?;
+    let (now, dry) = (context.admin.cluster().await?, args.joining.dry);
     if !now.member(&args.new).is_some_and(|member| member.voter) {
         if dry.dry_run {
             let text = format!("{} would be removed after this step:", old.name);
-            asking.terminal.note(shown(&text));
+            context.terminal.note(shown(&text));
         }
-        change(asking, dry, ops::PromoteMember::new(&args.new)).await?;
+        change(context, dry, ops::PromoteMember::new(&args.new)).await?;
     }
-    change(asking, dry, ops::RemoveMember::new(&args.old)).await
+    change(context, dry, ops::RemoveMember::new(&args.old)).await
 }
 
 /// Waits until a member is there and has what the others have; says how far it is.
-async fn caught_up(asking: &Asking, name: &str, joining: &Joining) -> Result<(), Failure> {
+async fn caught_up(context: &CliContext, name: &str, joining: &Joining) -> Result<(), Failure> {
     let deadline = tokio::time::Instant::now() + joining.within;
     let mut signals = Signals::take()?;
     let mut said = String::new();
     loop {
-        let cluster = asking.admin.cluster().await?;
+        let cluster = context.admin.cluster().await?;
         let now = match cluster.member(name) {
             None => format!("waiting for {name}: start it with --learner and --join"),
             Some(member) => match member.lag.filter(|_| member.answers) {
@@ -202,7 +202,7 @@ async fn caught_up(asking: &Asking, name: &str, joining: &Joining) -> Result<(),
             return Err(Failure::new(Exit::CheckFailed, now));
         }
         if now != said {
-            asking.terminal.note(&now);
+            context.terminal.note(&now);
             said = now;
         }
         if tokio::time::Instant::now() >= deadline {
@@ -215,23 +215,23 @@ async fn caught_up(asking: &Asking, name: &str, joining: &Joining) -> Result<(),
     }
 }
 
-async fn once(asking: &Asking) -> Result<(), Failure> {
-    let (cluster, answering) = asking.call_freshest(ops::GetCluster::new).await?;
+async fn once(context: &CliContext) -> Result<(), Failure> {
+    let (cluster, answering) = context.call_freshest(ops::GetCluster::new).await?;
     let relays = relays(&answering).await;
     let mut json = cluster.json();
     if !relays.is_empty() {
         json["relays"] = json!(relays);
     }
-    asking
+    context
         .terminal
-        .result(&json, screen(asking, &cluster, &relays))?;
+        .result(&json, screen(context, &cluster, &relays))?;
     match cluster.is_healthy() {
         true => Ok(()),
         false => Err(Failure::silent(Exit::CheckFailed)),
     }
 }
 
-async fn watch(asking: &Asking, interval: Duration) -> Result<(), Failure> {
+async fn watch(context: &CliContext, interval: Duration) -> Result<(), Failure> {
     let mut signals = Signals::take()?;
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -242,31 +242,32 @@ async fn watch(asking: &Asking, interval: Duration) -> Result<(), Failure> {
         }
         let answer = tokio::select! {
             _ = signals.next() => return Ok(()),
-            answer = asking.call_freshest(ops::GetCluster::new) => answer,
+            answer = context.call_freshest(ops::GetCluster::new) => answer,
         };
         match answer {
-            Ok((cluster, _)) if !asking.terminal.is_table() => {
-                asking.terminal.item(&cluster.json())?
+            Ok((cluster, _)) if !context.terminal.is_table() => {
+                context.terminal.item(&cluster.json())?
             }
-            Ok((cluster, answering)) => {
-                redraw(asking, &screen(asking, &cluster, &relays(&answering).await))?
-            }
-            Err(failure) => redraw(asking, &failure.text())?,
+            Ok((cluster, answering)) => redraw(
+                context,
+                &screen(context, &cluster, &relays(&answering).await),
+            )?,
+            Err(failure) => redraw(context, &failure.text())?,
         }
     }
 }
 
 /// Shows a screen in the place of the one before it; one below the other where that cannot be.
-fn redraw(asking: &Asking, screen: &str) -> Result<(), Failure> {
-    match asking.terminal.is_colourful() {
-        true => asking.terminal.line(format!("\u{1b}[H\u{1b}[2J{screen}")),
-        false => asking.terminal.line(format!("{screen}\n")),
+fn redraw(context: &CliContext, screen: &str) -> Result<(), Failure> {
+    match context.terminal.is_colourful() {
+        true => context.terminal.line(format!("\u{1b}[H\u{1b}[2J{screen}")),
+        false => context.terminal.line(format!("{screen}\n")),
     }
 }
 
 /// Empty if they cannot be read, because the verdict does not depend on them.
-async fn relays(asking: &Asking) -> Vec<RelayStatus> {
-    let list = asking.call(ops::ListRelays::new()).await;
+async fn relays(context: &CliContext) -> Vec<RelayStatus> {
+    let list = context.call(ops::ListRelays::new()).await;
     list.map_or(Vec::new(), |list| list.items.clone())
 }
 
@@ -284,8 +285,8 @@ fn relay(relay: &RelayStatus) -> Vec<Cell> {
     ]
 }
 
-fn screen(asking: &Asking, cluster: &Cluster, relays: &[RelayStatus]) -> String {
-    let terminal = &asking.terminal;
+fn screen(context: &CliContext, cluster: &Cluster, relays: &[RelayStatus]) -> String {
+    let terminal = &context.terminal;
     let mut members: Vec<&Member> = cluster.members.iter().collect();
     members.sort_by_key(|member| &member.name);
     let header = [

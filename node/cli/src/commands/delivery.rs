@@ -19,7 +19,7 @@ use crate::input::values::EnvArgs;
 use crate::output::terminal::{
     Cell, Paint, SHOWN_MAX, counted, json_name, or_dash, shown, some_of,
 };
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -37,32 +37,32 @@ pub struct StatusCommand {
 }
 
 /// `pennon status`.
-pub async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn status(command: StatusCommand, context: CliContext) -> Result<(), Failure> {
     let env = &command.scope.env;
-    let (response, asking) = match &command.flag {
+    let (response, context) = match &command.flag {
         Some(flag) => {
             let status = || ops::GetFlagStatus::new(env, flag);
-            let (found, asking) = asking.call_freshest(status).await?;
+            let (found, context) = context.call_freshest(status).await?;
             let response = found.map(|status| (flag_headline(&status), status.delivery));
-            (response, asking)
+            (response, context)
         }
         None => {
-            let (found, asking) = asking.call_freshest(|| ops::GetStatus::new(env)).await?;
+            let (found, context) = context.call_freshest(|| ops::GetStatus::new(env)).await?;
             let response = found.map(|status| {
                 let (last, now) = (status.changed_at, status.version);
                 let headline = format!("{env}: last changed at version {last}, now at {now}");
                 (headline, status.delivery)
             });
-            (response, asking)
+            (response, context)
         }
     };
-    asking.warn_of_lag();
+    context.warn_of_lag();
     let (headline, delivery) = &*response;
-    if asking.terminal.is_table() {
-        asking.terminal.line(shown(headline))?;
-        people(&asking, delivery)?;
+    if context.terminal.is_table() {
+        context.terminal.line(shown(headline))?;
+        people(&context, delivery)?;
     } else {
-        asking.terminal.value(&response.json())?;
+        context.terminal.value(&response.json())?;
     }
     let mut laggards = delivery.laggards.iter().flatten();
     match laggards.any(|one| one.state != LaggardState::Disconnected) {
@@ -100,22 +100,22 @@ fn seen(exposures: Option<&[ExposureCount]>) -> Option<String> {
 }
 
 /// Prints the result of `--ack`, if the write waited for more than the commit.
-pub fn report(asking: &Asking, waited: Option<WriteDelivery>) -> Result<(), Failure> {
+pub fn report(context: &CliContext, waited: Option<WriteDelivery>) -> Result<(), Failure> {
     let Some(waited) = waited else { return Ok(()) };
     if let Some(why) = &waited.unconfirmed {
         let text = format!("the change is saved, but --ack could not confirm it: {why}");
         return Err(Failure::new(Exit::CheckFailed, text)
             .hint("To see which clients have it, run pennon status."));
     }
-    if asking.terminal.is_table() {
+    if context.terminal.is_table() {
         match waited.r#for.as_str() {
-            "applied" => asking.terminal.line(nodes(&waited.delivery))?,
+            "applied" => context.terminal.line(nodes(&waited.delivery))?,
             "settled" => {
                 let mut delivery = waited.delivery.clone();
                 // After a wait that has succeeded, a remaining time would read as a reason to wait on.
                 delivery.settled_in_ms.take_if(|_| waited.complete);
-                people(asking, &delivery)?;
-                asking.terminal.line(match waited.complete {
+                people(context, &delivery)?;
+                context.terminal.line(match waited.complete {
                     true => {
                         "settled: every streaming client has the change, \
                         has said goodbye or reports STALE"
@@ -126,10 +126,10 @@ pub fn report(asking: &Asking, waited: Option<WriteDelivery>) -> Result<(), Fail
                     }
                 })?;
             }
-            _ => people(asking, &waited.delivery)?,
+            _ => people(context, &waited.delivery)?,
         }
         if !waited.complete {
-            asking
+            context
                 .terminal
                 .line("the change is saved; only the wait for --ack has failed")?;
         }
@@ -162,8 +162,8 @@ fn nodes(delivery: &Delivery) -> String {
 }
 
 /// Which evaluators have it, and who is missing.
-fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
+fn people(context: &CliContext, delivery: &Delivery) -> Result<(), Failure> {
+    let terminal = &context.terminal;
     terminal.line(summary(delivery))?;
     let all = delivery.laggards.as_deref().unwrap_or_default();
     // A rejected client is in the table below.

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use self::finding::{Finding, State};
 use crate::failure::{Exit, Failure};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -35,13 +35,13 @@ pub struct DoctorCommand {
 }
 
 /// `pennon doctor`.
-pub async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn run(command: DoctorCommand, context: CliContext) -> Result<(), Failure> {
     let environment = command.env.as_deref();
-    let seen = look::look(&asking, environment).await?;
+    let seen = look::look(&context, environment).await?;
     let found = judge::judge(&seen);
     let overall = found.iter().map(|one| one.state).max();
     let overall = overall.unwrap_or(State::Unknown);
-    let terminal = &asking.terminal;
+    let terminal = &context.terminal;
     if terminal.is_table() {
         let lines = found.iter().map(|one| one.line(terminal));
         let lines: Vec<String> = lines.chain([summary(&found)]).collect();

@@ -27,7 +27,7 @@ use crate::failure::{Exit, Failure};
 use crate::input::values::{AttributeArgs, EnvArgs};
 use crate::output::terminal::is_interactive;
 use crate::output::warnings;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// How often an edit is previewed again after losing a race.
 const RETRIES_MAX: usize = 20;
@@ -54,12 +54,12 @@ impl ReviewArgs {
     /// `summary` is the default reason.
     async fn save(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         request: PreviewRequest,
         summary: &str,
     ) -> Result<(), Failure> {
         self.save_leaving(
-            asking,
+            context,
             request,
             summary,
             &[],
@@ -71,13 +71,13 @@ impl ReviewArgs {
     /// As [`Self::save`]. `notes` join the warnings of the review. `remaining` gets the commands for what an undo leaves alone.
     async fn save_leaving(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         mut request: PreviewRequest,
         summary: &str,
         notes: &[Warning],
         remaining: &mut undo::Remaining,
     ) -> Result<(), Failure> {
-        let terminal = &asking.terminal;
+        let terminal = &context.terminal;
         let attributes = self.attributes.read()?;
         // After a wait, the other write is no race but a later decision, such as a kill switch.
         let mut retries = 0..if self.live.is_given() { 0 } else { RETRIES_MAX };
@@ -86,7 +86,7 @@ impl ReviewArgs {
         request.at.clone_from(&self.why.at);
         request.request_approval = self.why.request_approval.then_some(true);
         loop {
-            let response = preview(asking, &request).await?;
+            let response = preview(context, &request).await?;
             let mut body = response.json();
             let mut preview = response.into_inner();
             preview.warnings.extend_from_slice(notes);
@@ -112,7 +112,7 @@ impl ReviewArgs {
             }
             let consent = self.proposal(&request, &preview, &why);
             let why = match consent
-                .consent(asking, &why.with_live(self.live.clone()))
+                .consent(context, &why.with_live(self.live.clone()))
                 .await
             {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
@@ -131,15 +131,15 @@ impl ReviewArgs {
             if self.why.is_dry_run() {
                 // The change set of an undo is valid only after its cancellations.
                 if preview.cancels.is_none() {
-                    self.why.check_override(asking, &body["changes"]).await?;
+                    self.why.check_override(context, &body["changes"]).await?;
                 }
                 return terminal.result(&body, DRY_RUN);
             }
-            undo::cancel_rollouts(asking, &preview, &why).await?;
+            undo::cancel_rollouts(context, &preview, &why).await?;
             if preview.changes.is_empty() {
                 return terminal.result(&body, "nothing else to change");
             }
-            let written = match write::post(asking, &preview.changes.into(), &why).await {
+            let written = match write::post(context, &preview.changes.into(), &why).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
                     continue;
                 }
@@ -163,7 +163,7 @@ impl ReviewArgs {
             if terminal.is_table() {
                 warnings::report_consequences(terminal, &written.warnings);
             }
-            return delivery::report(asking, written.delivery);
+            return delivery::report(context, written.delivery);
         }
     }
 
@@ -203,7 +203,7 @@ impl ReviewArgs {
     /// Has the node apply an edit to a flag's policy.
     async fn edit(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         policy: &PolicyArgs,
         edit: TargetingEdit,
         summary: &str,
@@ -213,14 +213,17 @@ impl ReviewArgs {
             flag: policy.flag.clone(),
             edits: vec![edit]
         }));
-        self.save(asking, build!(PreviewRequest { edit }), summary)
+        self.save(context, build!(PreviewRequest { edit }), summary)
             .await
     }
 }
 
 /// Has the node turn an edit into its change set, and review that.
-async fn preview(asking: &Asking, request: &PreviewRequest) -> Result<Response<Preview>, Failure> {
-    let response = asking.question(ops::PreviewChanges::new(request)).await;
+async fn preview(
+    context: &CliContext,
+    request: &PreviewRequest,
+) -> Result<Response<Preview>, Failure> {
+    let response = context.question(ops::PreviewChanges::new(request)).await;
     response.map_err(|failure| explained(failure.with_option("at"), request))
 }
 
@@ -291,8 +294,8 @@ fn draft(place: &ObjectName, base: Value, value: Value) -> PreviewRequest {
     build!(PreviewRequest { draft: Some(draft) })
 }
 
-async fn read_or_null(asking: &Asking, place: &ObjectName) -> Result<Value, Failure> {
-    let found = asking.find(place).await?;
+async fn read_or_null(context: &CliContext, place: &ObjectName) -> Result<Value, Failure> {
+    let found = context.find(place).await?;
     Ok(found.map(|object| object.value).unwrap_or_default())
 }
 

@@ -16,7 +16,7 @@ use super::lists::Listing;
 use crate::failure::{Exit, Failure};
 use crate::input::values::{AttributeArgs, EnvArgs};
 use crate::output::terminal::{Cell, Paint, brief, cut, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::hints;
 
 /// The longest value shown in the table of all flags, in characters.
@@ -58,8 +58,8 @@ pub(super) struct SubjectArgs {
 
 impl SubjectArgs {
     /// The environment and the request.
-    pub(super) fn read(&self, asking: &Asking) -> Result<(&str, EvaluationRequest), Failure> {
-        self.attributes.note_numbers(&asking.terminal);
+    pub(super) fn read(&self, context: &CliContext) -> Result<(&str, EvaluationRequest), Failure> {
+        self.attributes.note_numbers(&context.terminal);
         let request = EvaluationRequest::new(&self.subject, self.attributes.read()?);
         Ok((&self.scope.env, request))
     }
@@ -67,7 +67,7 @@ impl SubjectArgs {
     /// Only a hint, which a token that may not read rules does not get.
     async fn suggest_text(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         mut flags: Vec<String>,
         subject: &EvaluationRequest,
     ) {
@@ -87,12 +87,12 @@ impl SubjectArgs {
                         .then_some(policy.key),
                 );
             };
-            let _ = asking.each(Kind::Policy, Some(env), visit).await;
+            let _ = context.each(Kind::Policy, Some(env), visit).await;
             flags.sort_by_key(|flag| !naming.contains(flag));
         }
         let mut all = Tree::default();
         for flag in flags.iter().take(EXPLAINED_MAX) {
-            match asking
+            match context
                 .question(ops::ExplainFlag::new(env, flag, subject).trial())
                 .await
             {
@@ -100,41 +100,47 @@ impl SubjectArgs {
                 Err(_) => break,
             }
         }
-        suggest_text(asking, &all);
+        suggest_text(context, &all);
     }
 }
 
 /// Evaluates one flag or all.
-pub async fn run(command: EvalCommand, asking: Asking) -> Result<(), Failure> {
-    let (env, subject) = command.subject.read(&asking)?;
+pub async fn run(command: EvalCommand, context: CliContext) -> Result<(), Failure> {
+    let (env, subject) = command.subject.read(&context)?;
     let Some(flag) = &command.flag else {
-        let flags = all(&asking, env, &subject).await?;
-        command.subject.suggest_text(&asking, flags, &subject).await;
+        let flags = all(&context, env, &subject).await?;
+        command
+            .subject
+            .suggest_text(&context, flags, &subject)
+            .await;
         return Ok(());
     };
-    let evaluation = asking
+    let evaluation = context
         .question(ops::EvaluateFlag::new(env, flag, &subject).trial())
         .await?;
-    check(&asking, flag, env, &evaluation, &evaluation.json()).await?;
-    if asking.terminal.is_table() {
-        one(&asking, flag, &evaluation)?;
+    check(&context, flag, env, &evaluation, &evaluation.json()).await?;
+    if context.terminal.is_table() {
+        one(&context, flag, &evaluation)?;
     }
     let flags = vec![flag.clone()];
-    command.subject.suggest_text(&asking, flags, &subject).await;
+    command
+        .subject
+        .suggest_text(&context, flags, &subject)
+        .await;
     Ok(())
 }
 
-fn warn_of_ignored(asking: &Asking, names: &Option<Vec<String>>) {
+fn warn_of_ignored(context: &CliContext, names: &Option<Vec<String>>) {
     for name in names.iter().flatten() {
         let text = format!("warning: the value of {name} is unusable, wholly or in part");
-        asking.terminal.note(shown(&text));
+        context.terminal.note(shown(&text));
     }
 }
 
 /// Names the attributes that a rule compared with text, but that were not given as text.
-pub(crate) fn suggest_text(asking: &Asking, tree: &Tree) {
+pub(crate) fn suggest_text(context: &CliContext, tree: &Tree) {
     for (name, value) in &tree.not_text {
-        asking.terminal.note(shown(&format!(
+        context.terminal.note(shown(&format!(
             "note: {name} is not a string but was compared with one; use --attr-str {name}={value}"
         )));
     }
@@ -142,20 +148,20 @@ pub(crate) fn suggest_text(asking: &Asking, tree: &Tree) {
 
 /// Prints the warnings and, unless tables were asked for, the response. Fails for an unknown flag.
 pub(super) async fn check(
-    asking: &Asking,
+    context: &CliContext,
     flag: &str,
     env: &str,
     evaluation: &Evaluation,
     response: &Value,
 ) -> Result<(), Failure> {
-    warn_of_ignored(asking, &evaluation.ignored);
-    if !asking.terminal.is_table() {
-        asking.terminal.value(response)?;
+    warn_of_ignored(context, &evaluation.ignored);
+    if !context.terminal.is_table() {
+        context.terminal.value(response)?;
     }
     if evaluation.reason != "FLAG_NOT_FOUND" {
         return Ok(());
     }
-    if !asking.terminal.is_table() {
+    if !context.terminal.is_table() {
         return Err(Failure::silent(Exit::NotFound));
     }
     let (key, place) = (shown(flag), shown(env));
@@ -167,15 +173,15 @@ pub(super) async fn check(
         None => format!("flag {key} is not configured in {place}"),
     };
     Err(hints::with_nearest(
-        asking,
+        context,
         &pennon_client::api::ObjectName::new("flag", None, flag),
         Failure::new(Exit::NotFound, detail),
     )
     .await)
 }
 
-fn one(asking: &Asking, flag: &str, evaluation: &Evaluation) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
+fn one(context: &CliContext, flag: &str, evaluation: &Evaluation) -> Result<(), Failure> {
+    let terminal = &context.terminal;
     let value = terminal.paint(shown(&brief(served(evaluation))), Paint::Bold);
     terminal.line(format!(
         "{} = {value}\n  variant  {}\n  reason   {}\n  version  {} (when the flag last changed)",
@@ -191,28 +197,28 @@ fn one(asking: &Asking, flag: &str, evaluation: &Evaluation) -> Result<(), Failu
 
 /// Prints all evaluations, and returns the flags that are enabled.
 async fn all(
-    asking: &Asking,
+    context: &CliContext,
     env: &str,
     subject: &EvaluationRequest,
 ) -> Result<Vec<String>, Failure> {
     let (mut listing, mut enabled) = (Listing::default(), Vec::new());
-    let mut pages = asking
+    let mut pages = context
         .admin
         .call_pages(ops::EvaluateFlags::new(env, subject).trial());
     let unanswered = |error| Failure::of_question(error, false);
     while let Some(page) = pages.next().await.map_err(unanswered)? {
         if page.next.is_none() {
-            warn_of_ignored(asking, &page.ignored);
+            warn_of_ignored(context, &page.ignored);
         }
         let found = page.items.iter().filter(|one| one.reason != "DISABLED");
         enabled.extend(found.map(|one| one.flag.clone()));
-        listing.add(asking, &page, page.items.iter().map(row).map(Ok))?;
+        listing.add(context, &page, page.items.iter().map(row).map(Ok))?;
     }
-    match asking.terminal.is_table() && listing.rows.is_empty() {
-        true => asking
+    match context.terminal.is_table() && listing.rows.is_empty() {
+        true => context
             .terminal
             .note("no active flags in this environment that this token can read"),
-        false => listing.print(asking, ["FLAG", "VALUE", "VARIANT", "REASON"])?,
+        false => listing.print(context, ["FLAG", "VALUE", "VARIANT", "REASON"])?,
     }
     Ok(enabled)
 }

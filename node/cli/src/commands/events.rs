@@ -16,7 +16,7 @@ use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{counted, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// The fields of an event, in the order of an export's columns.
 const FIELDS: [&str; 12] = [
@@ -61,24 +61,24 @@ pub enum EventsCommand {
 }
 
 impl EventsCommand {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
         match self {
-            Self::Export(export) => export.run(asking).await,
-            Self::Import(import) => import.run(asking).await,
+            Self::Export(export) => export.run(context).await,
+            Self::Import(import) => import.run(context).await,
             Self::Erase { subject, why } => {
                 let value = json!({ "requested_ms": jiff::Timestamp::now().as_millisecond() });
                 for key in subject {
                     let name = ObjectName::new(Kind::Erasure.as_str(), None, &Erasure::key(&key));
-                    write::put(asking, &name, &value, None, &why).await?;
+                    write::put(context, &name, &value, None, &why).await?;
                 }
-                asking.terminal.note(
+                context.terminal.note(
                     "The stored bytes on the nodes expire with each environment's retention. \
                      Delete what sinks and earlier exports have received yourself.",
                 );
                 Ok(())
             }
             Self::Status(EnvArgs { env }) => {
-                let status = asking.call(ops::GetEventStatus::new(&env)).await?;
+                let status = context.call(ops::GetEventStatus::new(&env)).await?;
 
                 let mut lines = vec![format!(
                     "{} of at most {} events, kept for {} days; {} evicted",
@@ -93,7 +93,7 @@ impl EventsCommand {
                 }));
                 let warnings = status.warnings.iter();
                 lines.extend(warnings.map(|text| format!("warning: {text}")));
-                asking.print(&status, shown(&lines.join("\n")))
+                context.print(&status, shown(&lines.join("\n")))
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::commands::evaluate::{self, SubjectArgs, reason, served};
 use crate::failure::{Exit, Failure};
 use crate::input::values::past_moment;
 use crate::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// The longest value shown, in characters; `-o json` shows all of it.
 const VALUE_CHARS_MAX: usize = 200;
@@ -41,35 +41,35 @@ pub struct ExplainCommand {
 }
 
 /// Explains one flag.
-pub async fn run(command: ExplainCommand, asking: Asking) -> Result<(), Failure> {
-    let (flag, (env, subject)) = (&command.flag, command.subject.read(&asking)?);
+pub async fn run(command: ExplainCommand, context: CliContext) -> Result<(), Failure> {
+    let (flag, (env, subject)) = (&command.flag, command.subject.read(&context)?);
     let explain = ops::ExplainFlag::new(env, flag, &subject).as_of(command.as_of.as_deref());
-    let found = asking.question(explain.trial()).await?;
+    let found = context.question(explain.trial()).await?;
     if command.as_of.is_some() && found.evaluation.reason == "FLAG_NOT_FOUND" {
-        if !asking.terminal.is_table() {
-            asking.terminal.value(&found.json())?;
+        if !context.terminal.is_table() {
+            context.terminal.value(&found.json())?;
         }
         let text = format!(
             "{flag} was not served in {env} at that time, so callers got the default in their code"
         );
         return Err(Failure::new(Exit::NotFound, text));
     }
-    evaluate::check(&asking, flag, env, &found.evaluation, &found.json()).await?;
-    match asking.terminal.is_table() {
-        true => show(&asking, flag, env, &found, command.as_of.is_some()),
+    evaluate::check(&context, flag, env, &found.evaluation, &found.json()).await?;
+    match context.terminal.is_table() {
+        true => show(&context, flag, env, &found, command.as_of.is_some()),
         false => Ok(()),
     }
 }
 
 fn show(
-    asking: &Asking,
+    context: &CliContext,
     flag: &str,
     env: &str,
     explanation: &Explanation,
     is_earlier: bool,
 ) -> Result<(), Failure> {
     let evaluation = &explanation.evaluation;
-    let terminal = &asking.terminal;
+    let terminal = &context.terminal;
     let value = cut(&shown(&brief(served(evaluation))), VALUE_CHARS_MAX);
     let value = terminal.paint(value, Paint::Bold);
     let variant = shown(evaluation.variant.as_deref().unwrap_or("-"));
@@ -99,7 +99,7 @@ fn show(
         terminal.line(format!("  {}", without_steps(flag, env, evaluation)))?;
     }
     let tree = tree(&explanation.trace, evaluation.variant.as_deref());
-    evaluate::suggest_text(asking, &tree);
+    evaluate::suggest_text(context, &tree);
     Ok(())
 }
 

@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, Paint, cut, or_dash};
-use crate::remote::connection::{Asking, decode, objects, unexpected};
+use crate::remote::connection::{CliContext, decode, objects, unexpected};
 use crate::remote::describe;
 use crate::remote::documents::document;
 use crate::remote::documents::id_of;
@@ -77,11 +77,11 @@ impl Listing {
     /// Adds a page's JSON or, for a table, these rows.
     pub(crate) fn add<T>(
         &mut self,
-        asking: &Asking,
+        context: &CliContext,
         page: &Response<T>,
         rows: impl Iterator<Item = Result<Vec<Cell>, Failure>>,
     ) -> Result<(), Failure> {
-        if asking.terminal.is_table() {
+        if context.terminal.is_table() {
             self.rows.extend(rows.collect::<Result<Vec<_>, _>>()?);
         } else {
             let items = self.open(page)?;
@@ -93,11 +93,11 @@ impl Listing {
     /// Leaves out the columns for projects, owners and activity if no row has one.
     pub(crate) fn print<'a>(
         mut self,
-        asking: &Asking,
+        context: &CliContext,
         header: impl IntoIterator<Item = &'a str>,
     ) -> Result<(), Failure> {
-        if !asking.terminal.is_table() {
-            return asking.terminal.list("items", &self.items, &self.rest);
+        if !context.terminal.is_table() {
+            return context.terminal.list("items", &self.items, &self.rest);
         }
         let mut header = Vec::from_iter(header);
         for label in [PROJECT.0, OWNER.0, ACTIVITY.0] {
@@ -111,7 +111,7 @@ impl Listing {
                 self.rows.iter_mut().for_each(|row| drop(row.remove(n + 1)));
             }
         }
-        print_rows(asking, &header, self.rows.into_iter())
+        print_rows(context, &header, self.rows.into_iter())
     }
 }
 
@@ -134,7 +134,11 @@ pub(crate) fn row(
 }
 
 /// Lists a kind. One without its own columns shows its values.
-pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Result<(), Failure> {
+pub(crate) async fn run(
+    context: &CliContext,
+    kind: Kind,
+    env: Option<&str>,
+) -> Result<(), Failure> {
     let own: &[Column<'_>] = match kind {
         Kind::Environment => &[
             (
@@ -187,24 +191,24 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
         Kind::Policy => &[STATUS, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };
-    let described_in = env.filter(|_| kind == Kind::Policy && asking.terminal.is_table());
+    let described_in = env.filter(|_| kind == Kind::Policy && context.terminal.is_table());
     let heading = match described_in.is_some() || kind == Kind::Alert {
         true => FLAG.0.into(),
         false => kind.as_str().to_uppercase(),
     };
     let columns = [&[(heading.as_str(), FLAG.1)], own].concat();
     let mut listing = Listing::default();
-    let mut pages = asking.admin.call_pages(objects(kind, env));
+    let mut pages = context.admin.call_pages(objects(kind, env));
     while let Some(page) = pages.next().await? {
-        let flags = describe(asking, described_in, &page.items).await?;
+        let flags = describe(context, described_in, &page.items).await?;
         let mut items = Cow::from(&page.items);
-        if kind == Kind::Experiment && asking.terminal.is_table() {
-            items = as_shown(asking, &page.items).await?.into();
+        if kind == Kind::Experiment && context.terminal.is_table() {
+            items = as_shown(context, &page.items).await?.into();
         }
         let rows = items
             .iter()
             .filter_map(|item| row(&columns, item, flags.get(&item.key)).transpose());
-        listing.add(asking, &page, rows)?;
+        listing.add(context, &page, rows)?;
     }
     // Settings that are not stored are listed too.
     for name in Setting::ALL.map(Setting::as_str) {
@@ -214,11 +218,11 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
             listing.rows.push([&[name.into()], &dim[..]].concat());
         }
     }
-    listing.print(asking, columns.iter().map(|column| column.0))
+    listing.print(context, columns.iter().map(|column| column.0))
 }
 
 /// Marks the guards of rollouts among experiments, and labels a shipped variant.
-async fn as_shown(asking: &Asking, experiments: &[Object]) -> Result<Vec<Object>, Failure> {
+async fn as_shown(context: &CliContext, experiments: &[Object]) -> Result<Vec<Object>, Failure> {
     let mut shown = experiments.to_vec();
     for one in &mut shown {
         let config: ExperimentConfig = decode(&one.value)?;
@@ -227,7 +231,7 @@ async fn as_shown(asking: &Asking, experiments: &[Object]) -> Result<Vec<Object>
         }
         let name = ObjectName::new(Kind::Flag.as_str(), None, &config.flag);
         if let Some(variant) = &config.shipped
-            && let Some(flag) = asking.find(&name).await?
+            && let Some(flag) = context.find(&name).await?
         {
             one.value["shipped"] = words::label(Some(&document(&flag.value)?), variant).into();
         }
@@ -237,21 +241,21 @@ async fn as_shown(asking: &Asking, experiments: &[Object]) -> Result<Vec<Object>
 
 /// Prints a table.
 pub fn print_rows(
-    asking: &Asking,
+    context: &CliContext,
     header: &[&str],
     rows: impl Iterator<Item = Vec<Cell>>,
 ) -> Result<(), Failure> {
     let rows: Vec<_> = rows.collect();
     if rows.is_empty() {
-        asking.terminal.note("no results");
+        context.terminal.note("no results");
         return Ok(());
     }
-    asking.terminal.line(asking.terminal.table(header, rows))
+    context.terminal.line(context.terminal.table(header, rows))
 }
 
 /// The flags with the keys of these objects, in words. Without an environment there are none.
 pub async fn describe<'a>(
-    asking: &Asking,
+    context: &CliContext,
     env: Option<&str>,
     objects: impl IntoIterator<Item = &'a Object>,
 ) -> Result<BTreeMap<String, FlagDescription>, Failure> {
@@ -259,26 +263,26 @@ pub async fn describe<'a>(
         return Ok(BTreeMap::new());
     };
     let keys = Vec::from_iter(objects.into_iter().map(|item| item.key.clone()));
-    let described = describe::flags(asking, env, &keys).await?.into_iter();
+    let described = describe::flags(context, env, &keys).await?.into_iter();
     Ok(described.map(|one| (one.key.clone(), one)).collect())
 }
 
 /// Shows the history of one object, from the newest.
 pub(crate) async fn history(
-    asking: &Asking,
+    context: &CliContext,
     place: &ObjectName,
     limit: Option<u32>,
 ) -> Result<(), Failure> {
-    let list = ops::ListHistory::new(place).values(asking.values());
+    let list = ops::ListHistory::new(place).values(context.values());
     let history = match limit {
-        Some(count) => asking.admin.call_first(list, count).await?,
-        None => asking.admin.call_all(list).await?,
+        Some(count) => context.admin.call_first(list, count).await?,
+        None => context.admin.call_all(list).await?,
     };
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(&history.json());
+    if !context.terminal.is_table() {
+        return context.terminal.value(&history.json());
     }
     let (id, has_more) = (id_of(place)?, history.next.is_some());
-    let flag = describe::flag_of(asking, place).await?;
+    let flag = describe::flag_of(context, place).await?;
     let rows = history.into_inner().items.into_iter().map(|line| {
         let value = match line.value {
             None if line.op == "put" => Cell::painted("(large value)", Paint::Dim),
@@ -305,9 +309,9 @@ pub(crate) async fn history(
         ]
     });
     let header = ["VERSION", "BEFORE", "WHEN", "WHO", "WHY", "CHANGE"];
-    print_rows(asking, &header, rows)?;
+    print_rows(context, &header, rows)?;
     if has_more {
-        asking.terminal.note("--limit leaves out older changes");
+        context.terminal.note("--limit leaves out older changes");
     }
     Ok(())
 }

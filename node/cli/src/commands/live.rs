@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::failure::{Exit, Failure};
 use crate::input::values::percent;
 use crate::output::terminal::{SHOWN_MAX, add_to_result, cut, is_interactive, shown, some_of};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use serde_json::json;
 
 /// Before a question, unless `--live` says otherwise.
@@ -135,13 +135,13 @@ impl LiveArgs {
     }
 
     /// For a write that cannot be reviewed. A gate then fails.
-    pub(crate) fn skip(&self, asking: &Asking, why: &str) -> Result<(), Failure> {
+    pub(crate) fn skip(&self, context: &CliContext, why: &str) -> Result<(), Failure> {
         let text = format!("no live review: {why}");
         if self.is_gate() {
             return Err(refused().hint(text));
         }
         if self.is_given() {
-            asking.terminal.note(text);
+            context.terminal.note(text);
         }
         Ok(())
     }
@@ -149,13 +149,13 @@ impl LiveArgs {
     /// Reviews a write, if the options say so or a question follows. Fails if the gate does.
     pub(crate) async fn of_write(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         operation: impl WriteOperation + Clone,
         asks: bool,
     ) -> Result<Option<LiveReview>, Failure> {
         let first_lifts = OnceLock::new();
         let poll = async || {
-            let preview = asking
+            let preview = context
                 .question(
                     DryRun::new(operation.clone())
                         .live()
@@ -172,24 +172,24 @@ impl LiveArgs {
                 .live
                 .ok_or_else(|| Failure::other("the node returned no live review"))
         };
-        self.run(asking, asks, poll).await
+        self.run(context, asks, poll).await
     }
 
     pub(crate) async fn of_pending(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         id: &str,
         asks: bool,
     ) -> Result<(), Failure> {
         let poll = async || {
-            Ok(asking
+            Ok(context
                 .question(
                     ops::ReviewPendingLive::new(id).future(self.include_future.then_some(true)),
                 )
                 .await?
                 .into_inner())
         };
-        self.run(asking, asks, poll).await.map(drop)
+        self.run(context, asks, poll).await.map(drop)
     }
 
     /// A pass must not read as if it covered the whole change.
@@ -222,7 +222,7 @@ impl LiveArgs {
 
     async fn run(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         asks: bool,
         poll: impl AsyncFn() -> Result<LiveReview, Failure>,
     ) -> Result<Option<LiveReview>, Failure> {
@@ -243,7 +243,7 @@ impl LiveArgs {
             Some(Duration::ZERO) if gate.is_none() => {}
             Some(wait) => {
                 if is_interactive() {
-                    asking
+                    context
                         .terminal
                         .note(format!("counting reads for up to {} s", wait.as_secs()));
                 }
@@ -255,10 +255,10 @@ impl LiveArgs {
                 match timeout_at(Instant::now() + QUESTION_WAIT, watching).await {
                     Ok(Err(why)) if why.exit() == Exit::Conflict => return Err(why),
                     _ if latest.is_some() => {}
-                    Ok(Err(why)) => asking
+                    Ok(Err(why)) => context
                         .terminal
                         .note(shown(&format!("no live review: {}", why.refusal().detail))),
-                    _ => asking
+                    _ => context
                         .terminal
                         .note("no live review: the node did not respond in time"),
                 }
@@ -268,12 +268,12 @@ impl LiveArgs {
         let Some(review) = latest else {
             return Ok(None);
         };
-        if asking.terminal.is_table() {
+        if context.terminal.is_table() {
             for line in lines(&review, self.is_gate()) {
-                asking.terminal.note(shown(&line));
+                context.terminal.note(shown(&line));
             }
             if review.environments.is_empty() && self.is_given() && self.ignore_env.is_empty() {
-                asking
+                context
                     .terminal
                     .note("no live review: this gives no flag other rules or values now");
             }
@@ -286,13 +286,13 @@ impl LiveArgs {
                     .flat_map(|gate| gate.quiet_services(&review).0),
             );
             if !quiet.is_empty() {
-                asking.terminal.note(shown(&format!(
+                context.terminal.note(shown(&format!(
                     "note: the gate passes, with few or no reads from {}",
                     quiet.join(", ")
                 )));
             }
             for text in self.unjudged(&review) {
-                asking.terminal.note(shown(&format!("note: {text}")));
+                context.terminal.note(shown(&format!("note: {text}")));
             }
             return Ok(Some(review));
         }

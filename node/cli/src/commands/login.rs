@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::shown;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::credentials;
 
 const BROWSER_WAIT_MAX: Duration = Duration::from_secs(300);
@@ -34,7 +34,7 @@ pub struct LoginCommand {
 }
 
 impl LoginCommand {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let listener = TcpListener::bind(("127.0.0.1", self.port))
             .await
             .map_err(|why| Failure::usage(format!("cannot listen on port {}: {why}", self.port)))?;
@@ -42,11 +42,11 @@ impl LoginCommand {
         let start = build!(SignInStart {
             redirect_uri: redirect_uri.clone()
         });
-        let started = asking
+        let started = context
             .question(ops::StartSignIn::new(&start))
             .await?
             .into_inner();
-        asking.terminal.note(format!(
+        context.terminal.note(format!(
             "Open this address to sign in:\n  {}",
             shown(&started.url)
         ));
@@ -91,19 +91,21 @@ impl LoginCommand {
             nonce: started.nonce,
             code_verifier: started.code_verifier
         });
-        let session = asking
+        let session = context
             .question(ops::FinishSignIn::new(&request))
             .await
             .map_err(refused)?;
-        credentials::store(&asking.urls, session.token.as_deref())?;
+        credentials::store(&context.urls, session.token.as_deref())?;
         let mut body = session.json();
         if let Some(fields) = body.as_object_mut() {
             fields.shift_remove("token");
         }
         if let Some(warning) = &session.warning {
-            asking.terminal.note(format!("warning: {}", shown(warning)));
+            context
+                .terminal
+                .note(format!("warning: {}", shown(warning)));
         }
-        print(asking, &session, &body)
+        print(context, &session, &body)
     }
 }
 
@@ -139,7 +141,7 @@ async fn callback(listener: TcpListener, state: String) -> Option<BTreeMap<Strin
         .ok()?
 }
 
-fn print(asking: &Asking, session: &Session, body: &Value) -> Result<(), Failure> {
+fn print(context: &CliContext, session: &Session, body: &Value) -> Result<(), Failure> {
     let Session { name, roles, .. } = session;
     let limited = session.limited_roles.iter().flatten();
     let limited = limited.flat_map(|(name, roles)| roles.iter().map(move |role| (name, role)));
@@ -150,22 +152,22 @@ fn print(asking: &Asking, session: &Session, body: &Value) -> Result<(), Failure
         true => format!("{name}: no role in any existing environment"),
         false => format!("{name}: {}", roles.join(", ")),
     };
-    asking.terminal.result(body, shown(&text))
+    context.terminal.result(body, shown(&text))
 }
 
-pub async fn whoami(asking: &Asking) -> Result<(), Failure> {
-    let session = asking.call(ops::GetSession::new()).await?;
-    print(asking, &session, &session.json())
+pub async fn whoami(context: &CliContext) -> Result<(), Failure> {
+    let session = context.call(ops::GetSession::new()).await?;
+    print(context, &session, &session.json())
 }
 
-pub async fn logout(asking: &Asking) -> Result<(), Failure> {
-    match asking.call(ops::SignOut::new()).await {
+pub async fn logout(context: &CliContext) -> Result<(), Failure> {
+    match context.call(ops::SignOut::new()).await {
         Err(failure) if failure.is(Code::NotSignedIn) => {
             return Err(failure.reworded("you are not signed in with pennon login".into()));
         }
         Err(failure) if failure.exit() != Exit::Denied => return Err(failure),
-        _ => credentials::store(&asking.urls, None)?,
+        _ => credentials::store(&context.urls, None)?,
     }
-    asking.terminal.note("signed out");
+    context.terminal.note("signed out");
     Ok(())
 }

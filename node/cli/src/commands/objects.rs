@@ -20,31 +20,31 @@ use self::args::{EnvironmentVerb, ObjectCommand, Verb};
 use super::{lists, token, write};
 use crate::failure::Failure;
 use crate::output::terminal::{Paint, pretty, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::scope;
 
-pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn run(command: ObjectCommand, context: CliContext) -> Result<(), Failure> {
     match command {
         ObjectCommand::Generic { kind, env, verb } => {
-            generic(&asking, kind, env.as_deref(), verb).await
+            generic(&context, kind, env.as_deref(), verb).await
         }
-        ObjectCommand::Experiment(verb) => verb.run(&asking).await,
-        ObjectCommand::Autopilot(verb) => verb.run(&asking).await,
-        ObjectCommand::Pending(verb) => verb.run(&asking).await,
-        ObjectCommand::Webhook(verb) => verb.run(&asking).await,
-        ObjectCommand::Metric(verb) => verb.run(&asking).await,
-        ObjectCommand::Segment(verb) => verb.run(&asking).await,
-        ObjectCommand::ListFlags(list) => list.run(&asking).await,
-        ObjectCommand::Flag(verb) => verb.run(&asking).await,
+        ObjectCommand::Experiment(verb) => verb.run(&context).await,
+        ObjectCommand::Autopilot(verb) => verb.run(&context).await,
+        ObjectCommand::Pending(verb) => verb.run(&context).await,
+        ObjectCommand::Webhook(verb) => verb.run(&context).await,
+        ObjectCommand::Metric(verb) => verb.run(&context).await,
+        ObjectCommand::Segment(verb) => verb.run(&context).await,
+        ObjectCommand::ListFlags(list) => list.run(&context).await,
+        ObjectCommand::Flag(verb) => verb.run(&context).await,
         ObjectCommand::Environment(EnvironmentVerb::Create {
             key,
             from: Some(from),
             preview,
             yes,
             why,
-        }) => super::edit::environment::copy(&asking, from, key, preview, why, yes).await,
+        }) => super::edit::environment::copy(&context, from, key, preview, why, yes).await,
         ObjectCommand::DeleteEnvironment(command) => {
-            super::edit::environment::delete(&asking, command.key, command.why, command.yes).await
+            super::edit::environment::delete(&context, command.key, command.why, command.yes).await
         }
         ObjectCommand::Environment(EnvironmentVerb::Create {
             key, preview, why, ..
@@ -55,20 +55,20 @@ pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> 
             } else {
                 json!({})
             };
-            write::create(&asking, &place, &settings, &why).await
+            write::create(&context, &place, &settings, &why).await
         }
         ObjectCommand::Environment(EnvironmentVerb::Edit {
             key,
             fields,
             review,
-        }) => fields.save(&asking, &key, &review).await,
-        ObjectCommand::DeleteWithPolicies(command) => command.run_with_policies(&asking).await,
-        ObjectCommand::Token(verb) => token::run(verb, asking).await,
+        }) => fields.save(&context, &key, &review).await,
+        ObjectCommand::DeleteWithPolicies(command) => command.run_with_policies(&context).await,
+        ObjectCommand::Token(verb) => token::run(verb, context).await,
     }
 }
 
 async fn generic(
-    asking: &Asking,
+    context: &CliContext,
     kind: Kind,
     env: Option<&str>,
     verb: Verb,
@@ -80,8 +80,8 @@ async fn generic(
     };
     let suggested = scope::variable().unwrap_or("ENV".into());
     let suggest_policy = |text: &str, command: String| {
-        if kind == Kind::Flag && env.is_none() && asking.terminal.is_table() {
-            asking
+        if kind == Kind::Flag && env.is_none() && context.terminal.is_table() {
+            context
                 .terminal
                 .note(format!("{text}:\n  pennon flag {}", shown(&command)));
         }
@@ -90,33 +90,33 @@ async fn generic(
         if kind == Kind::Environment {
             let text =
                 "note: this covers only the environment's settings. For its flags and segments:";
-            asking
+            context
                 .terminal
                 .note(format!("{text}\n  pennon {command} {}", shown(key)));
         }
     };
     match verb {
-        Verb::List => lists::run(asking, kind, env).await,
-        Verb::Get(args) if kind == Kind::Setting => setting::get(asking, &place(&args.key)).await,
+        Verb::List => lists::run(context, kind, env).await,
+        Verb::Get(args) if kind == Kind::Setting => setting::get(context, &place(&args.key)).await,
         Verb::Get(args) if let (Kind::Flag, Some(env)) = (kind, env) => {
-            overview::run(asking, env, &args.key).await
+            overview::run(context, env, &args.key).await
         }
         Verb::Get(args) => {
-            get(asking, &place(&args.key)).await?;
+            get(context, &place(&args.key)).await?;
             suggest_policy(
                 "To see what it serves",
                 format!("get {} --env {suggested}", args.key),
             );
             Ok(())
         }
-        Verb::Put(command) => command.run(asking, &place(&command.key)).await,
-        Verb::Delete(command) => command.run(asking, &place(&command.key)).await,
+        Verb::Put(command) => command.run(context, &place(&command.key)).await,
+        Verb::Delete(command) => command.run(context, &place(&command.key)).await,
         Verb::Diff(command) => {
             note_settings_only(&command.key, "audit --env");
-            command.run(asking, &place(&command.key)).await
+            command.run(context, &place(&command.key)).await
         }
         Verb::History { args, limit } => {
-            lists::history(asking, &place(&args.key), limit).await?;
+            lists::history(context, &place(&args.key), limit).await?;
             suggest_policy(
                 "To see who enabled it, or changed its targeting",
                 format!("history {} --env {suggested}", args.key),
@@ -125,7 +125,7 @@ async fn generic(
         }
         Verb::Undo(command) => {
             note_settings_only(&command.key, &format!("undo --since {} --env", command.to));
-            command.run(asking, &place(&command.key)).await?;
+            command.run(context, &place(&command.key)).await?;
             suggest_policy(
                 "Targeting policies were not changed. To take one back",
                 format!("undo {} --env {suggested} --to VERSION", command.key),
@@ -136,22 +136,22 @@ async fn generic(
 }
 
 /// Shows one object.
-async fn get(asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
-    let object = asking.call(ops::GetObject::new(place)).await?;
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(&object.json());
+async fn get(context: &CliContext, place: &ObjectName) -> Result<(), Failure> {
+    let object = context.call(ops::GetObject::new(place)).await?;
+    if !context.terminal.is_table() {
+        return context.terminal.value(&object.json());
     }
 
-    heading(asking, &object)?;
-    asking.terminal.line(shown(&pretty(&object.value)))
+    heading(context, &object)?;
+    context.terminal.line(shown(&pretty(&object.value)))
 }
 
 /// Prints which version of an object this is, and whose.
-pub(crate) fn heading(asking: &Asking, object: &Object) -> Result<(), Failure> {
+pub(crate) fn heading(context: &CliContext, object: &Object) -> Result<(), Failure> {
     let text = |text: &Option<String>| text.as_deref().map(shown).unwrap_or_default();
     let head = format!(
         "{}  version {}",
-        asking.terminal.paint(shown(&object.key), Paint::Bold),
+        context.terminal.paint(shown(&object.key), Paint::Bold),
         object.version
     );
     let since = match (
@@ -162,8 +162,8 @@ pub(crate) fn heading(asking: &Asking, object: &Object) -> Result<(), Failure> {
         (at, "") => format!("  {at}"),
         (at, by) => format!("  {at} by {by}"),
     };
-    asking.terminal.line(format!(
+    context.terminal.line(format!(
         "{head}{}",
-        asking.terminal.paint(since, Paint::Dim)
+        context.terminal.paint(since, Paint::Dim)
     ))
 }

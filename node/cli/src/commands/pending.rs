@@ -28,7 +28,7 @@ use crate::failure::{Exit, Failure};
 use crate::input::values::future_time;
 use crate::output::differ::print_diff;
 use crate::output::terminal::{Terminal, agree, is_interactive, object_name};
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 use crate::remote::hints::with_nearest;
 
 #[derive(Args, Debug)]
@@ -188,9 +188,9 @@ pub struct ResumeArgs<T: Args> {
 
 impl<T: Args> ResumeArgs<T> {
     /// Shows how the change differs from what it showed, and resumes it.
-    async fn run(&self, asking: &Asking, id: &str) -> Result<(), Failure> {
+    async fn run(&self, context: &CliContext, id: &str) -> Result<(), Failure> {
         // If this fails, so does the action, which says more.
-        let review = asking.call(ReviewPending::new(id)).await;
+        let review = context.call(ReviewPending::new(id)).await;
         let differences = review
             .map(|review| review.into_inner().differences)
             .unwrap_or_default();
@@ -204,22 +204,22 @@ impl<T: Args> ResumeArgs<T> {
                 agree("Resume?", "use --yes to resume")?;
             }
         }
-        self.action.act(asking, id, Action::Resume).await
+        self.action.act(context, id, Action::Resume).await
     }
 }
 
 /// A change that has run, or cannot, moves nothing. That must not pass a gate.
-async fn review_live(asking: &Asking, id: &str, live: &LiveArgs) -> Result<(), Failure> {
-    live.of_pending(asking, id, false).await?;
+async fn review_live(context: &CliContext, id: &str, live: &LiveArgs) -> Result<(), Failure> {
+    live.of_pending(context, id, false).await?;
     if !live.is_gate() {
         return Ok(());
     }
     let name = ObjectName::new(Kind::Pending.as_str(), None, id);
-    let change: PendingChange = decode(&asking.get(&name).await?.value)?;
+    let change: PendingChange = decode(&context.get(&name).await?.value)?;
     match (change.state, change.step) {
         (PendingState::AwaitingApproval | PendingState::Active, 0) => Ok(()),
         (state, _) => live.skip(
-            asking,
+            context,
             &format!("{id} is {}, and no longer waits to start", state.words()),
         ),
     }
@@ -227,31 +227,31 @@ async fn review_live(asking: &Asking, id: &str, live: &LiveArgs) -> Result<(), F
 
 /// Advances a rollout or ends it where it is, as a pending change of its own.
 async fn take_shortcut(
-    asking: &Asking,
+    context: &CliContext,
     operation: impl WriteOperation<Response = PendingWritten> + Clone,
     why: &WriteArgs,
 ) -> Result<(), Failure> {
     why.refuse_settled()?;
-    let written = why.send(asking, operation).await?;
-    report(asking, &written.json(), &written).await?;
-    if !asking.terminal.is_table() {
+    let written = why.send(context, operation).await?;
+    report(context, &written.json(), &written).await?;
+    if !context.terminal.is_table() {
         return Ok(());
     }
     let change: Option<PendingChange> = written.change.as_ref().map(decode).transpose()?;
     let applied = change.filter(|change| change.state == PendingState::Applied);
     match applied.and_then(|change| change.shortcut) {
-        Some(shortcut) => print::status_of(asking, &shortcut.rollout).await,
+        Some(shortcut) => print::status_of(context, &shortcut.rollout).await,
         None => Ok(()),
     }
 }
 
 /// The matching changes, oldest first.
 pub(crate) async fn find(
-    asking: &Asking,
+    context: &CliContext,
     is_wanted: impl Fn(&PendingChange) -> bool,
 ) -> Result<Vec<(Object, PendingChange)>, Failure> {
     let mut found = Vec::new();
-    let all = asking.list(Kind::Pending, None).await?;
+    let all = context.list(Kind::Pending, None).await?;
     for object in all.into_inner().items {
         let change = decode(&object.value)?;
         found.extend(is_wanted(&change).then_some((object, change)));
@@ -261,7 +261,7 @@ pub(crate) async fn find(
 }
 
 impl ListArgs {
-    async fn run(&self, asking: &Asking, kind: Option<PendingKind>) -> Result<(), Failure> {
+    async fn run(&self, context: &CliContext, kind: Option<PendingKind>) -> Result<(), Failure> {
         let is_wanted = |change: &PendingChange| {
             let is_of_kind = kind.is_none_or(|kind| match kind {
                 PendingKind::Approval => {
@@ -274,28 +274,28 @@ impl ListArgs {
             let is_current = change.state.is_open() || change.obstacle(now_ms()).is_some();
             is_of_kind && (self.all || is_current)
         };
-        let mut found = find(asking, is_wanted).await?;
+        let mut found = find(context, is_wanted).await?;
         if let Some(flag) = &self.flag {
             let agenda = GetAgenda::new().environment(self.env.as_deref());
-            let agenda = asking.call(agenda.flag(flag.as_str())).await?;
+            let agenda = context.call(agenda.flag(flag.as_str())).await?;
             let keys = BTreeSet::from_iter(agenda.items.iter().map(|item| &item.pending));
             found.retain(|(object, _)| keys.contains(&object.key));
             let name = ObjectName::new(Kind::Flag.as_str(), None, flag);
             // Not an error, because a script may ask about a flag that is still to be created.
             if keys.is_empty()
-                && let Err(failure) = asking.get(&name).await
+                && let Err(failure) = context.get(&name).await
             {
-                let failure = with_nearest(asking, &name, failure).await;
-                asking.terminal.note(failure.text_as("note"));
+                let failure = with_nearest(context, &name, failure).await;
+                context.terminal.note(failure.text_as("note"));
             }
         }
         let total = found.len();
         if let Some(env) = &self.env {
             found.retain(|(_, one)| one.environments.is_empty() || one.environments.contains(env));
         }
-        print::list(asking, &found).await?;
+        print::list(context, &found).await?;
         if let (Some(env), more @ 1..) = (&self.env, total - found.len()) {
-            asking.terminal.note(format!(
+            context.terminal.note(format!(
                 "{more} more in other environments; --env or PENNON_ENV limits this list to {env}"
             ));
         }
@@ -305,7 +305,7 @@ impl ListArgs {
 
 impl PolicyArgs {
     /// The id of the flag's latest rollout.
-    async fn rollout(&self, asking: &Asking) -> Result<String, Failure> {
+    async fn rollout(&self, context: &CliContext) -> Result<String, Failure> {
         let (flag, env) = (&self.flag, &self.scope.env);
         let is_it = |change: &PendingChange| {
             change.rollout.is_some()
@@ -314,7 +314,7 @@ impl PolicyArgs {
                     .iter()
                     .any(|write| write.key == *flag && write.environment.as_ref() == Some(env))
         };
-        let latest = find(asking, is_it).await?.pop();
+        let latest = find(context, is_it).await?.pop();
         let missing = format!("flag {flag} has no rollout in {env}");
         Ok(latest.ok_or(Failure::new(Exit::NotFound, missing))?.0.key)
     }
@@ -329,43 +329,43 @@ enum Action {
 impl<T: Args> ActionArgs<T> {
     async fn post(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         operation: impl Operation<Response = PendingWritten>,
     ) -> Result<(), Failure> {
-        let written = self.dry.call(asking, operation).await?;
-        report(asking, &written.json(), &written).await
+        let written = self.dry.call(context, operation).await?;
+        report(context, &written.json(), &written).await
     }
 
-    async fn act(&self, asking: &Asking, id: &str, action: Action) -> Result<(), Failure> {
+    async fn act(&self, context: &CliContext, id: &str, action: Action) -> Result<(), Failure> {
         let why = self.reason.as_deref();
         match action {
-            Action::Cancel => self.post(asking, CancelPending::new(id).reason(why)).await,
-            Action::Pause => self.post(asking, PausePending::new(id).reason(why)).await,
-            Action::Resume => self.post(asking, ResumePending::new(id).reason(why)).await,
+            Action::Cancel => self.post(context, CancelPending::new(id).reason(why)).await,
+            Action::Pause => self.post(context, PausePending::new(id).reason(why)).await,
+            Action::Resume => self.post(context, ResumePending::new(id).reason(why)).await,
         }
     }
 }
 
 impl PendingVerb {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let (args, action) = match self {
             Self::Cancel(args) => (args, Action::Cancel),
             Self::Pause(args) => (args, Action::Pause),
-            Self::Resume(args) => return args.run(asking, &args.action.target.id).await,
+            Self::Resume(args) => return args.run(context, &args.action.target.id).await,
             Self::Move { action, at } => {
                 let request = MovePending::new(&action.target.id).at(at.as_str());
                 return action
-                    .post(asking, request.reason(action.reason.as_deref()))
+                    .post(context, request.reason(action.reason.as_deref()))
                     .await;
             }
-            Self::List { args, kind } => return args.run(asking, kind).await,
-            Self::Get { target, live } if asking.terminal.is_table() => {
-                print::show(asking, &target.id).await?;
-                return review_live(asking, &target.id, &live).await;
+            Self::List { args, kind } => return args.run(context, kind).await,
+            Self::Get { target, live } if context.terminal.is_table() => {
+                print::show(context, &target.id).await?;
+                return review_live(context, &target.id, &live).await;
             }
             Self::Get { target, live } => {
-                review_live(asking, &target.id, &live).await?;
-                return print::show(asking, &target.id).await.map(drop);
+                review_live(context, &target.id, &live).await?;
+                return print::show(context, &target.id).await.map(drop);
             }
             Self::Approve {
                 action,
@@ -375,13 +375,13 @@ impl PendingVerb {
                 live,
             } => {
                 let (id, mut seen) = (&action.target.id, if_version);
-                let is_shown = asking.terminal.is_table() && !action.dry.dry_run;
+                let is_shown = context.terminal.is_table() && !action.dry.dry_run;
                 if is_shown {
-                    seen = seen.or(Some(print::show(asking, id).await?));
-                    asking.terminal.line("")?;
+                    seen = seen.or(Some(print::show(context, id).await?));
+                    context.terminal.line("")?;
                 }
                 let asks = is_shown && !yes && is_interactive();
-                LiveArgs::from(live).of_pending(asking, id, asks).await?;
+                LiveArgs::from(live).of_pending(context, id, asks).await?;
                 if asks {
                     agree("Approve?", "use --yes to approve")?;
                 }
@@ -391,15 +391,15 @@ impl PendingVerb {
                 if let Some(version) = seen {
                     approve = approve.expecting(Expected::At(version));
                 }
-                return action.post(asking, approve).await;
+                return action.post(context, approve).await;
             }
         };
-        args.act(asking, &args.target.id, action).await
+        args.act(context, &args.target.id, action).await
     }
 }
 
 impl RolloutCommand {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let (args, action) = match self {
             Self::Cancel(args) if args.keep => {
                 let ActionArgs {
@@ -411,7 +411,7 @@ impl RolloutCommand {
                 why.request_approval = args.request_approval;
                 why.is_override = args.is_override;
                 return take_shortcut(
-                    asking,
+                    context,
                     KeepRollout::new(&target.scope.env, &target.flag),
                     &why,
                 )
@@ -425,7 +425,7 @@ impl RolloutCommand {
             } => {
                 let advance = AdvanceRollout::new(&target.scope.env, &target.flag);
                 return take_shortcut(
-                    asking,
+                    context,
                     advance,
                     &why.with_review(Review::Ask { yes }).with_live(live),
                 )
@@ -435,17 +435,17 @@ impl RolloutCommand {
             Self::Pause(args) => (args, Action::Pause),
             Self::Resume(args) => {
                 return args
-                    .run(asking, &args.action.target.rollout(asking).await?)
+                    .run(context, &args.action.target.rollout(context).await?)
                     .await;
             }
-            Self::Start(args) => return args.run(asking).await,
-            Self::List(args) => return args.run(asking, Some(PendingKind::Rollout)).await,
+            Self::Start(args) => return args.run(context).await,
+            Self::List(args) => return args.run(context, Some(PendingKind::Rollout)).await,
             Self::Get(args) => {
-                let id = args.rollout(asking).await?;
-                return print::show(asking, &id).await.map(drop);
+                let id = args.rollout(context).await?;
+                return print::show(context, &id).await.map(drop);
             }
         };
-        let id = args.target.rollout(asking).await?;
-        args.act(asking, &id, action).await
+        let id = args.target.rollout(context).await?;
+        args.act(context, &id, action).await
     }
 }

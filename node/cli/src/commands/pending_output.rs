@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::output::differ::print_diff;
 use crate::output::terminal::{Cell, Paint, object_name, shown};
 use crate::output::warnings;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 use crate::remote::describe;
 
 /// This machine's time, in Unix milliseconds.
@@ -70,7 +70,7 @@ fn status(change: &PendingChange) -> String {
 
 /// What the guards see now, unless the rollout is over.
 async fn guards(
-    asking: &Asking,
+    context: &CliContext,
     id: &str,
     change: &PendingChange,
 ) -> Result<Option<GuardStatuses>, Failure> {
@@ -83,7 +83,7 @@ async fn guards(
         return Ok(None);
     }
     Ok(Some(
-        asking.call(ops::ReadGuards::new(id)).await?.into_inner(),
+        context.call(ops::ReadGuards::new(id)).await?.into_inner(),
     ))
 }
 
@@ -121,16 +121,16 @@ fn reasons(change: &PendingChange, guards: Option<GuardStatuses>) -> Vec<String>
 }
 
 pub(super) async fn list(
-    asking: &Asking,
+    context: &CliContext,
     found: &[(Object, PendingChange)],
 ) -> Result<(), Failure> {
-    if !asking.terminal.is_table() {
-        return asking
+    if !context.terminal.is_table() {
+        return context
             .terminal
             .value(&json!({"items": Vec::from_iter(found.iter().map(|(object, _)| object))}));
     }
     // Only the node has the flags' values at hand. Without its agenda, titles name variants.
-    let agenda = asking.call(ops::GetAgenda::new()).await;
+    let agenda = context.call(ops::GetAgenda::new()).await;
     let items = agenda
         .into_iter()
         .flat_map(|agenda| agenda.into_inner().items);
@@ -146,16 +146,16 @@ pub(super) async fn list(
             .unwrap_or_else(|| title::pending_with_flag(None, change));
         Vec::from([object.key.clone(), status(change), title, author].map(Cell::from))
     });
-    print_rows(asking, &["ID", "STATE", "CHANGE", "AUTHOR"], rows)
+    print_rows(context, &["ID", "STATE", "CHANGE", "AUTHOR"], rows)
 }
 
 /// Prints where a change stands.
-pub(super) async fn status_of(asking: &Asking, id: &str) -> Result<(), Failure> {
-    let object = asking
+pub(super) async fn status_of(context: &CliContext, id: &str) -> Result<(), Failure> {
+    let object = context
         .get(&ObjectName::new(Kind::Pending.as_str(), None, id))
         .await?;
     let change: PendingChange = decode(&object.value)?;
-    asking.terminal.line(shown(&format!(
+    context.terminal.line(shown(&format!(
         "{id} ({}): {}",
         change.summary(),
         status(&change)
@@ -163,12 +163,12 @@ pub(super) async fn status_of(asking: &Asking, id: &str) -> Result<(), Failure> 
 }
 
 /// Shows one change, and returns the version that was shown.
-pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> {
-    let terminal = &asking.terminal;
+pub(super) async fn show(context: &CliContext, id: &str) -> Result<Version, Failure> {
+    let terminal = &context.terminal;
     let name = ObjectName::new(Kind::Pending.as_str(), None, id);
-    let object = asking.call(ops::GetObject::new(&name)).await?;
+    let object = context.call(ops::GetObject::new(&name)).await?;
     let change: PendingChange = decode(&object.value)?;
-    let guards = guards(asking, id, &change).await?;
+    let guards = guards(context, id, &change).await?;
     if !terminal.is_table() {
         let mut body = object.json();
         if let Some(guards) = guards {
@@ -176,7 +176,7 @@ pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> 
         }
         return terminal.value(&body).map(|()| object.version);
     }
-    let review = asking.call(ops::ReviewPending::new(id)).await?;
+    let review = context.call(ops::ReviewPending::new(id)).await?;
     let version = match change.state {
         PendingState::AwaitingApproval => format!(" (version {})", object.version),
         _ => String::new(),
@@ -205,16 +205,16 @@ pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> 
         let (at, what) = (time(event.at_ms), title::event(&change, &event.event));
         Vec::from([&*at, &what, &event.by, &event.detail].map(Cell::from))
     });
-    print_rows(asking, &["TIME", "EVENT", "BY", "DETAIL"], rows).map(|()| object.version)
+    print_rows(context, &["TIME", "EVENT", "BY", "DETAIL"], rows).map(|()| object.version)
 }
 
 /// Prints the response to a creation or an action.
 pub(crate) async fn report(
-    asking: &Asking,
+    context: &CliContext,
     body: &Value,
     written: &PendingWritten,
 ) -> Result<(), Failure> {
-    let (terminal, id) = (&asking.terminal, shown(&written.pending));
+    let (terminal, id) = (&context.terminal, shown(&written.pending));
     let change = match &written.change {
         _ if !terminal.is_table() => return terminal.value(body),
         Some(value) => decode::<PendingChange>(value)?,
@@ -230,7 +230,7 @@ pub(crate) async fn report(
         .first()
         .is_some_and(|created| created.version == written.version.get());
     if let (true, Some(ramp), [write, ..]) = (is_new, &change.rollout, &change.writes[..]) {
-        let flag = describe::definition(asking, &write.key).await;
+        let flag = describe::definition(context, &write.key).await;
         for line in wording::plan(flag.as_ref(), ramp, &change.definitions) {
             terminal.line(format!("  {}", shown(&line)))?;
         }
@@ -248,7 +248,7 @@ pub(crate) async fn report(
     {
         // The abort is done whether or not this read succeeds.
         let (flag, environment) = (&write.key, write.environment.as_deref().unwrap_or_default());
-        for now in describe::flags(asking, environment, std::slice::from_ref(flag))
+        for now in describe::flags(context, environment, std::slice::from_ref(flag))
             .await
             .into_iter()
             .flatten()

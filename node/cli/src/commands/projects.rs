@@ -17,7 +17,7 @@ use super::lists::{
 use super::usage::StaleArgs;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, or_dash, shown, some_of};
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 use crate::remote::describe;
 
 #[derive(Args, Debug, Default)]
@@ -80,13 +80,13 @@ pub struct ManifestCommand {
 }
 
 impl ManifestCommand {
-    pub(crate) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, context: &CliContext) -> Result<(), Failure> {
         let get = ops::GetManifest::new()
             .app(self.app.as_deref())
             .browser(self.browser.then_some(true))
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
-        asking.terminal.value(&asking.call(get).await?.json())
+        context.terminal.value(&context.call(get).await?.json())
     }
 }
 
@@ -130,9 +130,9 @@ impl ListCommand {
         Ok(has_tags && self.search.as_ref().is_none_or(is_found))
     }
 
-    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(crate) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         if self.stale.period().is_some() {
-            return self.stale.run(asking, self.env).await;
+            return self.stale.run(context, self.env).await;
         }
         let is_search = self.mentions.is_some() || self.differs_from.is_some();
         let list = ops::ListFlags::new()
@@ -142,9 +142,9 @@ impl ListCommand {
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
         let mut env = self.env.clone();
-        if env.is_none() && self.long && asking.terminal.is_table() {
+        if env.is_none() && self.long && context.terminal.is_table() {
             // The creation of a flag is the same in any environment.
-            let all = asking.list(Kind::Environment, None).await?;
+            let all = context.list(Kind::Environment, None).await?;
             env = all.items.first().map(|one| one.key.clone());
         }
         let columns: &[Column<'_>] = match (&env, &self.env, self.long) {
@@ -156,7 +156,7 @@ impl ListCommand {
             (.., false) => &[FLAG, STATUS, TYPE, PROJECT, OWNER, ACTIVITY],
         };
         let mut listing = Listing::default();
-        let mut pages = asking.admin.call_pages(list);
+        let mut pages = context.admin.call_pages(list);
         while let Some(page) = pages.next().await? {
             let mut found = Vec::new();
             for (at, item) in page.items.iter().enumerate() {
@@ -165,20 +165,20 @@ impl ListCommand {
                 }
             }
             let wanted = found.iter().map(|(_, item)| *item);
-            let flags = lists::describe(asking, env.as_deref(), wanted.clone()).await?;
+            let flags = lists::describe(context, env.as_deref(), wanted.clone()).await?;
             let places = match self
                 .mentions
                 .as_ref()
-                .filter(|_| asking.terminal.is_table())
+                .filter(|_| context.terminal.is_table())
             {
                 Some(value) => {
                     let keys = Vec::from_iter(wanted.clone().map(|item| item.key.clone()));
-                    Some(describe::mentions(asking, self.env.as_deref(), &keys, value).await?)
+                    Some(describe::mentions(context, self.env.as_deref(), &keys, value).await?)
                 }
                 None => None,
             };
-            let compared = lists::describe(asking, self.differs_from.as_deref(), wanted).await?;
-            let sent = (!asking.terminal.is_table()).then(|| listing.open(&page));
+            let compared = lists::describe(context, self.differs_from.as_deref(), wanted).await?;
+            let sent = (!context.terminal.is_table()).then(|| listing.open(&page));
             let sent = sent.transpose()?;
             for (at, item) in found {
                 let flag = flags.get(&item.key);
@@ -212,7 +212,7 @@ impl ListCommand {
             .differs_from
             .map(|name| format!("IN {}", shown(&name.to_uppercase())));
         listing.print(
-            asking,
+            context,
             columns
                 .iter()
                 .map(|column| column.0)
@@ -246,13 +246,13 @@ pub struct CleanupCommand {
 }
 
 impl CleanupCommand {
-    pub(crate) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, context: &CliContext) -> Result<(), Failure> {
         let list = ops::ListCleanup::new()
             .period(self.period)
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
-        let found = asking.call(list).await?;
-        let flags = describe::definitions(asking).await;
+        let found = context.call(list).await?;
+        let flags = describe::definitions(context).await;
         let rows = found.items.iter().cloned().map(|one| {
             let services = one.services.as_deref();
             let of_services =
@@ -282,14 +282,17 @@ impl CleanupCommand {
             ]
         });
         let mut listing = Listing::default();
-        listing.add(asking, &found, rows.map(Ok))?;
-        listing.print(asking, ["FLAG", "PROJECT", "OWNER", "WHY", "USAGE", "NEXT"])?;
+        listing.add(context, &found, rows.map(Ok))?;
+        listing.print(
+            context,
+            ["FLAG", "PROJECT", "OWNER", "WHY", "USAGE", "NEXT"],
+        )?;
         for why in found
             .unknown_because
             .iter()
-            .filter(|_| asking.terminal.is_table())
+            .filter(|_| context.terminal.is_table())
         {
-            asking
+            context
                 .terminal
                 .note(shown(&format!("usage is unknown: {why}")));
         }

@@ -28,7 +28,7 @@ use self::entry::Entry;
 use self::summary::Summary;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use pennon_editing::table::Lines;
 
 /// How often the download starts again because the environment changed in between.
@@ -66,7 +66,7 @@ pub struct ReplayCommand {
 }
 
 impl ReplayCommand {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let env = &self.scope.env;
         let (name, lines) = match self.file == Path::new("-") {
             true => ("stdin".to_owned(), Lines::new(io::stdin())),
@@ -77,7 +77,7 @@ impl ReplayCommand {
         };
         let unreadable = |why| Failure::usage(format!("{name} cannot be read: {why}"));
         let lines = lines.map_err(unreadable)?;
-        let snapshot = download(asking, env).await?;
+        let snapshot = download(context, env).await?;
         let comparer = Comparer {
             snapshot,
             vendor: self.from,
@@ -87,9 +87,9 @@ impl ReplayCommand {
         // On another thread, so that the runtime does not take the long read for a slow node.
         let replaying = tokio::task::spawn_blocking(move || replay(&comparer, lines));
         let (summary, read) = replaying.await.map_err(failed)?;
-        let printed = match asking.terminal.is_table() {
-            true => print::summary(&asking.terminal, &summary),
-            false => asking.terminal.value(&summary),
+        let printed = match context.terminal.is_table() {
+            true => print::summary(&context.terminal, &summary),
+            false => context.terminal.value(&summary),
         };
         // The verdict comes before a printing error: `pennon replay | head` must not pass.
         read.map_err(unreadable)?;
@@ -131,15 +131,15 @@ fn verdict(name: &str, summary: &Summary) -> Result<(), Failure> {
 }
 
 /// Asks for the snapshot by version. `…/snapshot` would count as a polling client, and delay delivery receipts.
-async fn download(asking: &Asking, env: &str) -> Result<Snapshot, Failure> {
+async fn download(context: &CliContext, env: &str) -> Result<Snapshot, Failure> {
     let key = EnvironmentKey::try_from(env)
         .map_err(|why| Failure::usage(format!("invalid environment {env:?}: {why}")))?;
 
     let mut retries = 0;
     loop {
-        let latest = asking.call(ops::ListStates::new(env).limit(1)).await?;
+        let latest = context.call(ops::ListStates::new(env).limit(1)).await?;
         let get = ops::GetSnapshotAt::new(env, latest.version);
-        match asking.admin.call(get).await {
+        match context.admin.call(get).await {
             Err(why) if why.is_not_found() && retries < RETRIES_MAX => retries += 1,
             response => return load(response?.bytes(), &key),
         }

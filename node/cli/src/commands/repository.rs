@@ -41,7 +41,7 @@ use crate::output::markdown::fenced;
 use crate::output::review;
 use crate::output::terminal::{counted, result_field};
 use crate::output::warnings::Configuration;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// Histories that are asked for at a time.
 const ASKED_MAX: usize = 16;
@@ -161,9 +161,9 @@ const SETTLE: &str = "To settle a conflict, make the file's edit by hand, as wit
                       Or revert it, run pennon export, and make it again.";
 
 /// `pennon export`.
-pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn export(command: ExportCommand, context: CliContext) -> Result<(), Failure> {
     export_to(
-        &asking,
+        &context,
         &command.directory.path,
         command.name,
         command.force,
@@ -172,19 +172,19 @@ pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failur
 }
 
 /// `pennon diff`.
-pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn compare(command: CompareCommand, context: CliContext) -> Result<(), Failure> {
     let choice = ManualChanges::Overwrite;
-    let plan = plan(&asking, &command.scope, choice, command.markdown).await?;
+    let plan = plan(&context, &command.scope, choice, command.markdown).await?;
     if command.markdown {
-        print_markdown(&asking, &plan, &LiveArgs::default(), None).await?;
-    } else if asking.terminal.is_table() {
-        plan.show(&asking)?;
-        show_movers(&asking, &plan).await;
+        print_markdown(&context, &plan, &LiveArgs::default(), None).await?;
+    } else if context.terminal.is_table() {
+        plan.show(&context)?;
+        show_movers(&context, &plan).await;
     } else {
-        show_movers(&asking, &plan).await;
-        plan.show(&asking)?;
+        show_movers(&context, &plan).await;
+        plan.show(&context)?;
     }
-    plan.change_sets().announce(&asking);
+    plan.change_sets().announce(&context);
     match plan.is_empty() {
         true => Ok(()),
         false => Err(Failure::silent(Exit::CheckFailed)),
@@ -192,10 +192,10 @@ pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Fail
 }
 
 /// The exit code of `diff` says only whether there are differences, so this never fails.
-async fn show_movers(asking: &Asking, plan: &Plan) {
+async fn show_movers(context: &CliContext, plan: &Plan) {
     let shown = plan
         .change_sets()
-        .review(asking, true)
+        .review(context, true)
         .await
         .and_then(|mut preview| {
             // The job that applies the files has its own token and options.
@@ -205,28 +205,28 @@ async fn show_movers(asking: &Asking, plan: &Plan) {
             review::print_aside(&preview)
         });
     if let Err(failure) = shown {
-        asking
+        context
             .terminal
             .note(plan.explained(failure).text_as("no review"));
     }
 }
 
 async fn plan(
-    asking: &Asking,
+    context: &CliContext,
     scope: &ScopeArgs,
     choice: ManualChanges,
     is_markdown: bool,
 ) -> Result<Plan, Failure> {
-    check_markdown(asking, is_markdown)?;
+    check_markdown(context, is_markdown)?;
     without_review(
-        asking,
+        context,
         is_markdown,
-        merge::under_shared_name(asking, scope, choice).await,
+        merge::under_shared_name(context, scope, choice).await,
     )
 }
 
-fn check_markdown(asking: &Asking, is_markdown: bool) -> Result<(), Failure> {
-    match is_markdown && !asking.terminal.is_table() {
+fn check_markdown(context: &CliContext, is_markdown: bool) -> Result<(), Failure> {
+    match is_markdown && !context.terminal.is_table() {
         true => Err(Failure::usage(
             "--markdown cannot be combined with JSON or YAML output",
         )),
@@ -236,12 +236,12 @@ fn check_markdown(asking: &Asking, is_markdown: bool) -> Result<(), Failure> {
 
 /// Puts the failure to make a plan into the comment.
 fn without_review<T>(
-    asking: &Asking,
+    context: &CliContext,
     is_markdown: bool,
     plan: Result<T, Failure>,
 ) -> Result<T, Failure> {
     if let (Err(failure), true) = (&plan, is_markdown) {
-        asking.terminal.line(format!(
+        context.terminal.line(format!(
             "## Pennon: no review\n\n{}",
             fenced("text", &failure.text())
         ))?;
@@ -250,12 +250,12 @@ fn without_review<T>(
 }
 
 async fn print_markdown(
-    asking: &Asking,
+    context: &CliContext,
     plan: &Plan,
     gate: &LiveArgs,
     failure: Option<&Failure>,
 ) -> Result<(), Failure> {
-    let (mut review, refusal) = match plan.change_sets().preview(asking, true).await {
+    let (mut review, refusal) = match plan.change_sets().preview(context, true).await {
         Ok(review) => (review, None),
         Err(refusal) => (Preview::default(), Some(plan.explained(refusal))),
     };
@@ -264,7 +264,7 @@ async fn print_markdown(
     let live: Option<LiveReview> = result_field("live");
     let passed = live.as_ref().filter(|_| failure.is_none());
     let unjudged = passed.map_or_else(Vec::new, |live| gate.unjudged(live));
-    asking.terminal.line(plan.markdown(
+    context.terminal.line(plan.markdown(
         &review,
         live.as_ref(),
         unjudged,
@@ -273,13 +273,13 @@ async fn print_markdown(
 }
 
 /// `pennon apply`.
-pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn apply(command: ApplyCommand, context: CliContext) -> Result<(), Failure> {
     // Without --force, a plan that overwrites anything is only shown.
     let choice = match command.keep {
         true => ManualChanges::Keep,
         false => ManualChanges::Overwrite,
     };
-    let mut plan = plan(&asking, &command.scope, choice, command.markdown).await?;
+    let mut plan = plan(&context, &command.scope, choice, command.markdown).await?;
     plan.cancelled = Some(Vec::new());
     plan.keeps_pending = command.keep_pending;
     let options = apply::Options {
@@ -293,7 +293,7 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
         markdown: command.markdown,
     };
     let conflict = plan.conflict().filter(|_| !command.force);
-    run(&asking, &mut plan, &options, conflict).await?;
+    run(&context, &mut plan, &options, conflict).await?;
     match plan.not_applied.len() {
         count @ 1.. if command.strict => {
             let text = format!(
@@ -308,33 +308,33 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
 
 /// Draws a plan and writes it, unless it has a conflict.
 async fn run(
-    asking: &Asking,
+    context: &CliContext,
     plan: &mut Plan,
     options: &apply::Options,
     conflict: Option<Failure>,
 ) -> Result<(), Failure> {
     // Also what is not asked about is in the log of whoever did it.
-    let is_table = asking.terminal.is_table();
+    let is_table = context.terminal.is_table();
     if is_table && !options.markdown {
-        plan.show(asking)?;
+        plan.show(context)?;
     }
     let writes_nothing = plan.is_empty() || options.why.is_dry_run();
     let written = match conflict {
         Some(conflict) => Err(conflict),
-        None => apply::write(asking, plan, options).await,
+        None => apply::write(context, plan, options).await,
     };
     if options.markdown {
-        print_markdown(asking, plan, &options.live, written.as_ref().err()).await?;
+        print_markdown(context, plan, &options.live, written.as_ref().err()).await?;
     }
     // In JSON the plan comes last, because it lists the cancellations.
     if !is_table && writes_nothing {
-        plan.show(asking)?;
+        plan.show(context)?;
     }
     written
 }
 
 /// Reads everything that the token may see.
-pub async fn configuration(asking: &Asking) -> Result<Configuration, Failure> {
-    let cluster = cluster::Cluster::read(asking, &files::Files::default()).await?;
+pub async fn configuration(context: &CliContext) -> Result<Configuration, Failure> {
+    let cluster = cluster::Cluster::read(context, &files::Files::default()).await?;
     Ok(cluster.configuration())
 }

@@ -15,7 +15,7 @@ use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{Paint, shown};
 use crate::output::warnings;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::describe;
 
 #[derive(Args, Debug)]
@@ -70,22 +70,22 @@ pub struct DisableCommand {
 }
 
 impl EnableCommand {
-    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         if let [flag] = &self.flags[..] {
-            return self.enable(asking, flag).await;
+            return self.enable(context, flag).await;
         }
         // A mistyped key changes nothing.
         for flag in &self.flags {
-            asking
+            context
                 .get(&ObjectName::new(Kind::Flag.as_str(), None, flag))
                 .await?;
         }
         for (at, flag) in self.flags.iter().enumerate() {
-            if let Err(failure) = self.enable(asking, flag).await
+            if let Err(failure) = self.enable(context, flag).await
                 && !failure.is_finished()
             {
                 if let rest @ [_, ..] = &self.flags[at + 1..] {
-                    asking.terminal.note(shown(&format!(
+                    context.terminal.note(shown(&format!(
                         "stopped at {flag}, so these stay as they are: {}",
                         rest.join(", ")
                     )));
@@ -96,11 +96,11 @@ impl EnableCommand {
         Ok(())
     }
 
-    async fn enable(&self, asking: &Asking, flag: &str) -> Result<(), Failure> {
+    async fn enable(&self, context: &CliContext, flag: &str) -> Result<(), Failure> {
         let scope = &self.scope;
         let enable = ops::EnableFlag::new(&scope.env, flag);
         let answer = send(
-            asking,
+            context,
             enable,
             &self
                 .why
@@ -108,11 +108,11 @@ impl EnableCommand {
                 .with_live(self.live.clone()),
         )
         .await?;
-        let state = asking.terminal.paint("enabled", Paint::Good);
-        report(asking, &scope.env, flag, &state, &answer)?;
-        if asking.terminal.is_table() {
+        let state = context.terminal.paint("enabled", Paint::Good);
+        report(context, &scope.env, flag, &state, &answer)?;
+        if context.terminal.is_table() {
             serves(
-                asking,
+                context,
                 &scope.env,
                 flag,
                 answer.previous_version != Some(answer.version),
@@ -124,27 +124,27 @@ impl EnableCommand {
 }
 
 impl DisableCommand {
-    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let is_selection = self.tag.is_some() || self.project.is_some();
         let disabled = match &self.flags[..] {
-            [flag] if !is_selection => self.disable(asking, flag).await,
-            _ => self.disable_all(asking).await,
+            [flag] if !is_selection => self.disable(context, flag).await,
+            _ => self.disable_all(context).await,
         };
         disabled.map_err(unconfirmed)
     }
 
-    fn state(&self, asking: &Asking) -> String {
-        asking.terminal.paint("disabled", Paint::Warn)
+    fn state(&self, context: &CliContext) -> String {
+        context.terminal.paint("disabled", Paint::Warn)
     }
 
-    async fn disable(&self, asking: &Asking, flag: &str) -> Result<(), Failure> {
+    async fn disable(&self, context: &CliContext, flag: &str) -> Result<(), Failure> {
         let environment = &self.scope.env;
         let disable = ops::DisableFlag::new(environment, flag).hold(self.hold.then_some(true));
-        let answer = send(asking, disable, &self.why).await?;
-        report(asking, environment, flag, &self.state(asking), &answer)
+        let answer = send(context, disable, &self.why).await?;
+        report(context, environment, flag, &self.state(context), &answer)
     }
 
-    async fn disable_all(&self, asking: &Asking) -> Result<(), Failure> {
+    async fn disable_all(&self, context: &CliContext) -> Result<(), Failure> {
         let selection = build!(FlagSelection {
             flags: Some(self.flags.clone()),
             tag: self.tag.clone(),
@@ -153,8 +153,8 @@ impl DisableCommand {
         let environment = &self.scope.env;
         let disable =
             ops::DisableFlags::new(environment, &selection).hold(self.hold.then_some(true));
-        let written = send(asking, disable, &self.why).await?;
-        let terminal = &asking.terminal;
+        let written = send(context, disable, &self.why).await?;
+        let terminal = &context.terminal;
         if terminal.is_table() {
             for result in &written.results {
                 let already = if result.previous_version == Some(result.version) {
@@ -165,7 +165,7 @@ impl DisableCommand {
                 let flag = shown(&result.object.key);
                 terminal.line(format!(
                     "{flag}: {already}{} in {}",
-                    self.state(asking),
+                    self.state(context),
                     shown(environment)
                 ))?;
             }
@@ -174,7 +174,7 @@ impl DisableCommand {
         } else {
             terminal.value(&written.json())?;
         }
-        delivery::report(asking, written.into_inner().delivery)
+        delivery::report(context, written.into_inner().delivery)
     }
 }
 
@@ -195,14 +195,14 @@ fn unconfirmed(failure: Failure) -> Failure {
 }
 
 fn report(
-    asking: &Asking,
+    context: &CliContext,
     environment: &str,
     flag: &str,
     state: &str,
     answer: &Response<Written>,
 ) -> Result<(), Failure> {
     let place = shown(environment);
-    write::report(asking, flag, answer, |versions| match versions {
+    write::report(context, flag, answer, |versions| match versions {
         (Some(previous), new) if previous == new => {
             format!("already {state} in {place}, version {new}")
         }
@@ -212,9 +212,9 @@ fn report(
 }
 
 /// Says what a flag serves that was just enabled without targeting, or in vain.
-async fn serves(asking: &Asking, environment: &str, flag: &str, was_off: bool) {
+async fn serves(context: &CliContext, environment: &str, flag: &str, was_off: bool) {
     // The write is done whether or not this read succeeds.
-    let described = describe::flags(asking, environment, &[flag.into()]).await;
+    let described = describe::flags(context, environment, &[flag.into()]).await;
     for one in described.into_iter().flatten() {
         let note = match one.state.as_str() {
             "archived" => format!(
@@ -227,6 +227,6 @@ async fn serves(asking: &Asking, environment: &str, flag: &str, was_off: bool) {
             ),
             _ => continue,
         };
-        asking.terminal.note(shown(&note));
+        context.terminal.note(shown(&note));
     }
 }

@@ -24,7 +24,7 @@ use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{seconds, set_given};
 use crate::output::terminal::{counted, shown, some_of};
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -155,15 +155,15 @@ fn parse_expiry(text: &str) -> Result<String, &'static str> {
 }
 
 /// `pennon token`.
-pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Failure> {
+pub(crate) async fn run(command: TokenCommand, context: CliContext) -> Result<(), Failure> {
     match command {
-        TokenCommand::Create(command) => create(*command, &asking).await,
-        TokenCommand::List => lists::run(&asking, Kind::Token, None).await,
-        TokenCommand::Revoke(command) => revoke(command, &asking).await,
+        TokenCommand::Create(command) => create(*command, &context).await,
+        TokenCommand::List => lists::run(&context, Kind::Token, None).await,
+        TokenCommand::Revoke(command) => revoke(command, &context).await,
     }
 }
 
-async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> {
+async fn create(command: CreateCommand, context: &CliContext) -> Result<(), Failure> {
     let (kind, relay) = match command.kind {
         None => (TokenKind::Writer, None),
         Some(ChosenKind::Plain(kind)) => (kind, None),
@@ -182,38 +182,38 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     });
     set_given(&mut value, &given);
     if let Some(known) = repeatable::KnownToken::of(&command, kind)? {
-        let registered = known.register(asking, &command.why, value).await;
+        let registered = known.register(context, &command.why, value).await;
         return registered.map_err(|failure| failure.with_places(option_of));
     }
     let name = ObjectName::new(Kind::Token.as_str(), None, token.id());
     let created = command
         .why
-        .write(asking, &name, Some(&value), Expected::Absent)
+        .write(context, &name, Some(&value), Expected::Absent)
         .await;
     let created = created.map_err(|failure| failure.with_places(option_of));
     // The first one may have closed the cluster, and nobody else has it.
     if matches!(&created, Err(failure) if failure.exit() == Exit::OutcomeUnknown) {
         let shown = made(&token, &value);
-        asking.terminal.result(&shown, token.text())?;
-        asking.terminal.note(format!(
+        context.terminal.result(&shown, token.text())?;
+        context.terminal.note(format!(
             "Keep {}: the token may have been created, and it is not shown again.",
             token.id()
         ));
     }
     let written = created?.into_inner();
-    if !asking.terminal.is_table() {
+    if !context.terminal.is_table() {
         let mut shown = made(&token, &value);
         shown["version"] = json!(written.version);
-        return asking.terminal.value(&shown);
+        return context.terminal.value(&shown);
     }
-    asking.terminal.line(token.text())?;
-    asking.terminal.note(format!(
+    context.terminal.line(token.text())?;
+    context.terminal.note(format!(
         "{0} is {1}. It is not shown again; to revoke it: pennon token revoke {0}",
         token.id(),
         described(&value)
     ));
     if kind == TokenKind::Admin {
-        asking.terminal.note(
+        context.terminal.note(
             "Authentication is on: every request needs a token, from --token-file or \
              PENNON_TOKEN_FILE.",
         );
@@ -266,12 +266,12 @@ fn made(token: &NewToken, value: &Value) -> Value {
     shown
 }
 
-async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> {
+async fn revoke(command: RevokeCommand, context: &CliContext) -> Result<(), Failure> {
     let id = TokenId::of(&command.id).map(|id| id.to_string());
     let wanted = id.unwrap_or(command.id);
-    let mut all = asking.list(Kind::Token, None).await?.into_inner().items;
+    let mut all = context.list(Kind::Token, None).await?.into_inner().items;
     if command.all {
-        return holder::revoke(asking, &command.why, &wanted, &all).await;
+        return holder::revoke(context, &command.why, &wanted, &all).await;
     }
     // A token that cannot be read must not block a revocation, so only its ID matches.
     let has_name = |value: &Value| matches!(lists::holder(value), Ok(Some(name)) if name == wanted);
@@ -303,22 +303,22 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     let name = ObjectName::new(Kind::Token.as_str(), None, &found.key);
     let expected = Expected::At(found.version);
     // Asked beside the write, because the revocation of a leaked token must not wait.
-    let revoked = command.why.write(asking, &name, None, expected);
-    let (written, lists) = tokio::join!(revoked, client_lists(asking, found));
+    let revoked = command.why.write(context, &name, None, expected);
+    let (written, lists) = tokio::join!(revoked, client_lists(context, found));
     match lists {
         _ if written.is_err() && !command.why.is_dry_run() => {}
         Ok(lists) => {
             for note in user_notes(&found.key, &lists) {
-                asking.terminal.note(shown(&note));
+                context.terminal.note(shown(&note));
             }
         }
-        Err(_) => asking
+        Err(_) => context
             .terminal
             .note("Could not list the clients that use it; see pennon clients."),
     }
     let written = written?;
     let was = described(&found.value);
-    write::report(asking, &found.key, &written, |(_, version)| {
+    write::report(context, &found.key, &written, |(_, version)| {
         format!(
             "revoked at version {version}. It was {was}; its open streams are closed and further \
              requests are rejected."
@@ -327,19 +327,19 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
 }
 
 /// The clients of the environments that a token covers.
-async fn client_lists(asking: &Asking, token: &Object) -> Result<Vec<ClientList>, Failure> {
+async fn client_lists(context: &CliContext, token: &Object) -> Result<Vec<ClientList>, Failure> {
     let scope = decode::<Token>(&token.value)?.environments;
     let environments =
         match scope.filter(|all| !all.is_empty() && !all.iter().any(|one| one == "*")) {
             Some(these) => these,
             None => {
-                let all = asking.list(Kind::Environment, None).await?.into_inner();
+                let all = context.list(Kind::Environment, None).await?.into_inner();
                 all.items.into_iter().map(|one| one.key).collect()
             }
         };
     let lists = environments
         .iter()
-        .map(|env| asking.call_freshest(move || ops::ListClients::new(env)));
+        .map(|env| context.call_freshest(move || ops::ListClients::new(env)));
     let lists = join_all(lists).await.into_iter();
     lists.map(|list| Ok(list?.0.into_inner())).collect()
 }

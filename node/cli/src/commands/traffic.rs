@@ -12,7 +12,7 @@ use super::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{Cell, counted, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::describe;
 
 const TREND_WIDTH: usize = 30;
@@ -37,20 +37,20 @@ pub struct UsageCommand {
 }
 
 impl UsageCommand {
-    pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(&self, context: &CliContext) -> Result<(), Failure> {
         let env = &self.scope.env;
         let get = ops::GetFlagTraffic::new(env, &self.key).period(self.period);
-        let found = asking.call(get).await?;
-        if !asking.terminal.is_table() {
-            return asking.terminal.value(&found.json());
+        let found = context.call(get).await?;
+        if !context.terminal.is_table() {
+            return context.terminal.value(&found.json());
         }
-        let flag = describe::definition(asking, &self.key).await;
-        print(asking, &found, flag.as_ref())
+        let flag = describe::definition(context, &self.key).await;
+        print(context, &found, flag.as_ref())
     }
 }
 
-fn print(asking: &Asking, traffic: &FlagTraffic, flag: Option<&Flag>) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
+fn print(context: &CliContext, traffic: &FlagTraffic, flag: Option<&Flag>) -> Result<(), Failure> {
+    let terminal = &context.terminal;
     let reads = traffic
         .series
         .iter()
@@ -69,7 +69,7 @@ fn print(asking: &Asking, traffic: &FlagTraffic, flag: Option<&Flag>) -> Result<
             .iter()
             .map(|one| series_row(flag, one, total));
         print_rows(
-            asking,
+            context,
             &["RESULT", "COUNT", "SHARE", "SINCE", "TREND"],
             rows,
         )?;
@@ -83,7 +83,7 @@ fn print(asking: &Asking, traffic: &FlagTraffic, flag: Option<&Flag>) -> Result<
         let rows = services
             .into_iter()
             .map(|(name, reads)| service_row(flag, name, &reads));
-        print_rows(asking, &["SERVICE", "LAST READ", "RUNNING TOTALS"], rows)?;
+        print_rows(context, &["SERVICE", "LAST READ", "RUNNING TOTALS"], rows)?;
     }
     if let Some(change) = traffic.changes.last() {
         terminal.line(shown(&format!(

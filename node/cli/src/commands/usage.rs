@@ -12,7 +12,7 @@ use serde_json::json;
 use super::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::output::terminal::{or_dash, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::describe;
 
 #[derive(Args, Debug)]
@@ -33,20 +33,20 @@ impl StaleArgs {
 
     pub(crate) async fn run(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         environment: Option<String>,
     ) -> Result<(), Failure> {
         let environments = match environment {
             Some(key) => vec![key],
             None => {
-                let all = asking.list(Kind::Environment, None).await?;
+                let all = context.list(Kind::Environment, None).await?;
                 all.items.iter().map(|one| one.key.clone()).collect()
             }
         };
         let (mut flags, mut unknown_because) = (BTreeMap::<_, FlagUsage>::new(), Vec::new());
         for key in environments {
             let list = || ops::ListUsage::new(&key).period(self.period());
-            let found = asking.call_freshest(list).await?.0.into_inner();
+            let found = context.call_freshest(list).await?.0.into_inner();
             unknown_because.extend(
                 found
                     .unknown_because
@@ -71,11 +71,11 @@ impl StaleArgs {
                 None => one.single_variant.is_some(),
             })
             .collect();
-        if !asking.terminal.is_table() {
+        if !context.terminal.is_table() {
             let rest = json!({"unknown_because": unknown_because});
-            return asking.terminal.list("items", &items, &rest);
+            return context.terminal.list("items", &items, &rest);
         }
-        let flags = describe::definitions(asking).await;
+        let flags = describe::definitions(context).await;
         let rows = items.into_iter().map(|one| {
             let flag = flags.get(&one.key);
             vec![
@@ -86,12 +86,12 @@ impl StaleArgs {
             ]
         });
         print_rows(
-            asking,
+            context,
             &["FLAG", "USAGE", "LAST USED", "SINGLE VARIANT"],
             rows,
         )?;
         for why in unknown_because {
-            asking.terminal.note(shown(&format!("unknown in {why}")));
+            context.terminal.note(shown(&format!("unknown in {why}")));
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{Paint, counted, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::signals::Signals;
 
 /// Pause before the nodes are asked again what has changed.
@@ -41,12 +41,12 @@ pub struct WatchCommand {
 }
 
 /// Follows an environment until a signal, or until the reader of the output goes away.
-pub async fn run(command: WatchCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn run(command: WatchCommand, context: CliContext) -> Result<(), Failure> {
     let mut signals = Signals::take()?;
     let client = OnceLock::new();
     let result = tokio::select! {
         _ = signals.next() => Ok(()),
-        result = follow(&command.scope.env, &asking, &client) => result,
+        result = follow(&command.scope.env, &context, &client) => result,
     };
     // Without a goodbye, no receipt would say "to all" for a day.
     if let Some(client) = client.get() {
@@ -55,7 +55,11 @@ pub async fn run(command: WatchCommand, asking: Asking) -> Result<(), Failure> {
     result
 }
 
-async fn follow(env: &str, asking: &Asking, connected: &OnceLock<Client>) -> Result<(), Failure> {
+async fn follow(
+    env: &str,
+    context: &CliContext,
+    connected: &OnceLock<Client>,
+) -> Result<(), Failure> {
     // What is read beside the stream is read by the same name, and leaves no doubt who has what.
     let id = format!("watch-{}-{:08x}", std::process::id(), rand::random::<u32>());
     let get = ops::GetSnapshot::new(env).client(id.as_str());
@@ -65,7 +69,7 @@ async fn follow(env: &str, asking: &Asking, connected: &OnceLock<Client>) -> Res
         HeaderValue::from(0),
     );
     // A wrong environment or token is refused here, before a stream is tried again and again.
-    let first = asking
+    let first = context
         .admin
         .clone()
         .with_stale_reads()
@@ -75,36 +79,36 @@ async fn follow(env: &str, asking: &Asking, connected: &OnceLock<Client>) -> Res
     if let Some(snapshot) = &*first {
         seen.take(snapshot);
     }
-    let client = Client::builder(asking.urls.clone())
+    let client = Client::builder(context.urls.clone())
         .environment(env)
         .client_id(id);
-    let client = match &asking.token {
+    let client = match &context.token {
         Some(token) => client.token(token),
         None => client,
     };
-    let client = match &asking.authority {
+    let client = match &context.authority {
         Some(authority) => {
-            client.root_certificate_from(authority.clone(), asking.ca_file.as_deref())
+            client.root_certificate_from(authority.clone(), context.ca_file.as_deref())
         }
         None => client,
     };
-    let client = client.connect_deadline(asking.timeout).connect().await?;
+    let client = client.connect_deadline(context.timeout).connect().await?;
     let client = connected.get_or_init(|| client);
     let (mut statuses, mut before) = (client.status_watch(), client.status());
     say(
-        asking,
+        context,
         "connected",
         &before,
         &format!("{}, {}", shown(env), counted(seen.flags(), "flag")),
     )?;
     loop {
         if before.version.is_some_and(|version| version > seen.version) {
-            show_changes(asking, &get, &mut seen, client).await?;
+            show_changes(context, &get, &mut seen, client).await?;
         }
         let Some(now) = statuses.next().await else {
             return Ok(());
         };
-        show_status(asking, &before, &now)?;
+        show_status(context, &before, &now)?;
         let refused = now.last_error.as_ref().filter(|why| why.is_denied());
         if let (Some(refused), false) = (refused, now.is_connected()) {
             return Err(refused.clone().into()); // Its token was revoked: that does not pass.
@@ -115,7 +119,7 @@ async fn follow(env: &str, asking: &Asking, connected: &OnceLock<Client>) -> Res
 
 /// Asks what is different since the version shown last, and shows it.
 async fn show_changes(
-    asking: &Asking,
+    context: &CliContext,
     get: &ops::GetSnapshot,
     seen: &mut Seen,
     client: &Client,
@@ -125,7 +129,7 @@ async fn show_changes(
     };
     let get = get.clone().since(seen.version).min_version(version);
     let body = loop {
-        match asking.admin.call(get.clone()).await {
+        match context.admin.call(get.clone()).await {
             Ok(answer) => break answer.into_inner(),
             Err(error) if error.is_denied() || error.is_not_found() || error.is_settings() => {
                 return Err(error.into());
@@ -134,41 +138,41 @@ async fn show_changes(
         }
     };
     for change in body.iter().flat_map(|body| seen.take(body)) {
-        change.show(asking, client.status().age)?;
+        change.show(context, client.status().age)?;
     }
     Ok(())
 }
 
 /// What a status says that the one before did not.
-fn show_status(asking: &Asking, before: &Status, now: &Status) -> Result<(), Failure> {
+fn show_status(context: &CliContext, before: &Status, now: &Status) -> Result<(), Failure> {
     if before.is_connected() && !now.is_connected() {
         let why = now.last_error.as_ref().map_or_else(
             || "the node closed the stream".to_owned(),
             ToString::to_string,
         );
         say(
-            asking,
+            context,
             "disconnected",
             now,
             &format!("{}; retrying", shown(&why)),
         )?;
     }
     if !before.is_connected() && now.is_connected() {
-        say(asking, "connected", now, "again")?;
+        say(context, "connected", now, "again")?;
     }
     match (before.is_fresh(), now.is_fresh()) {
         (true, false) => say(
-            asking,
+            context,
             "stale",
             now,
             "the node cannot confirm that this is the latest version",
         ),
-        (false, true) => say(asking, "fresh", now, "again"),
+        (false, true) => say(context, "fresh", now, "again"),
         _ => Ok(()),
     }
 }
 
-fn say(asking: &Asking, event: &str, status: &Status, text: &str) -> Result<(), Failure> {
+fn say(context: &CliContext, event: &str, status: &Status, text: &str) -> Result<(), Failure> {
     let (version, node) = (status.version.unwrap_or_default(), &status.endpoint);
     // A node that restarted without a quorum gives the greatest age there is.
     let age = status.age.map(|age| match i64::try_from(age.as_millis()) {
@@ -185,21 +189,21 @@ fn say(asking: &Asking, event: &str, status: &Status, text: &str) -> Result<(), 
     };
     let json = json!({"event": event, "version": version, "node": node.to_string(), "text": text});
     print(
-        asking,
+        context,
         json,
         status.age,
-        &asking.terminal.paint(line, paint),
+        &context.terminal.paint(line, paint),
     )
 }
 
 /// Prints an event with its time.
 fn print(
-    asking: &Asking,
+    context: &CliContext,
     mut json: Value,
     age: Option<Duration>,
     line: &str,
 ) -> Result<(), Failure> {
-    let (now, terminal) = (Zoned::now(), &asking.terminal);
+    let (now, terminal) = (Zoned::now(), &context.terminal);
     json["time"] = now.timestamp().to_string().into();
     json["age_ms"] = json!(age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
     match terminal.is_table() {
@@ -218,7 +222,7 @@ struct Change {
 }
 
 impl Change {
-    fn show(&self, asking: &Asking, age: Option<Duration>) -> Result<(), Failure> {
+    fn show(&self, context: &CliContext, age: Option<Duration>) -> Result<(), Failure> {
         let mut json = json!(self);
         json["event"] = "change".into();
         let paint = match self.what {
@@ -226,13 +230,13 @@ impl Change {
             "disabled" | "removed" => Paint::Warn,
             _ => Paint::Bold,
         };
-        let what = asking.terminal.paint(self.what, paint);
+        let what = context.terminal.paint(self.what, paint);
         let name = match self.kind.as_str() {
             "flag" => shown(&self.key),
             kind => shown(&format!("{kind} {}", self.key)),
         };
         let line = format!("version {:<6} {name} {what}", self.version.get());
-        print(asking, json, age, &line)
+        print(context, json, age, &line)
     }
 }
 

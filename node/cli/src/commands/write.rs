@@ -30,7 +30,7 @@ use crate::input::document::read_file;
 use crate::input::values::{InputArgs, future_time};
 use crate::output::terminal::{object_name, shown};
 use crate::output::{review, warnings};
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 use crate::remote::hints;
 
 pub(crate) const DRY_RUN: &str = "dry run: nothing was changed";
@@ -157,17 +157,17 @@ impl DryRunArgs {
     /// Sends an operation. With `--dry-run`, this shows the node's review instead and ends the command.
     pub(crate) async fn call<O: Operation>(
         self,
-        asking: &Asking,
+        context: &CliContext,
         operation: O,
     ) -> Result<Response<O::Response>, Failure> {
         if !self.dry_run {
-            return asking.call(operation).await;
+            return context.call(operation).await;
         }
-        let preview = asking.question(DryRun::new(operation)).await?;
-        if asking.terminal.is_table() {
-            review::print(&asking.terminal, &preview)?;
+        let preview = context.question(DryRun::new(operation)).await?;
+        if context.terminal.is_table() {
+            review::print(&context.terminal, &preview)?;
         }
-        asking.print(&preview, DRY_RUN.into())?;
+        context.print(&preview, DRY_RUN.into())?;
         Err(Failure::finished())
     }
 }
@@ -207,14 +207,14 @@ pub struct ChangeCommand {
 
 impl PutCommand {
     /// Creates or replaces the object.
-    pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+    pub async fn run(&self, context: &CliContext, place: &ObjectName) -> Result<(), Failure> {
         let (value, read_at) = self.input.read()?;
         let given = &self.precondition;
         let precondition = match given.if_version {
             Some(version) => Some(Expected::At(version)),
             None if given.create => Some(Expected::Absent),
             None if given.force => None,
-            None => Some(current(asking, place).await?),
+            None => Some(current(context, place).await?),
         };
         if let (Some(read_at), Some(Expected::At(current)), None) =
             (read_at, precondition, given.if_version)
@@ -224,10 +224,10 @@ impl PutCommand {
                 "the file is from version {read_at}, so this replaces the changes up to version {current}; \
                  to refuse that, add --if-version {read_at}"
             );
-            warnings::report(&asking.terminal, [&Code::OutdatedVersion.warning(message)]);
+            warnings::report(&context.terminal, [&Code::OutdatedVersion.warning(message)]);
         }
         put(
-            asking,
+            context,
             place,
             &value,
             precondition,
@@ -243,23 +243,23 @@ impl PutCommand {
 
 impl DeleteCommand {
     /// Deletes the object.
-    pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+    pub async fn run(&self, context: &CliContext, place: &ObjectName) -> Result<(), Failure> {
         let precondition = match (self.force, self.if_version) {
             (true, _) => Expected::Exists,
             (false, Some(version)) => Expected::At(version),
-            (false, None) => Expected::At(asking.get(place).await?.version),
+            (false, None) => Expected::At(context.get(place).await?.version),
         };
         let why = self.why.with_review(Review::of(place, self.yes));
-        let answer = why.write(asking, place, None, precondition).await;
+        let answer = why.write(context, place, None, precondition).await;
         let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
-        report(asking, &place.key, &answer, |versions| match versions {
+        report(context, &place.key, &answer, |versions| match versions {
             (Some(previous), new) => format!("deleted, version {previous} -> {new}"),
             (None, new) => format!("did not exist at version {new}"),
         })
     }
 
     /// Deletes a flag and its policies in one change set.
-    pub(crate) async fn run_with_policies(&self, asking: &Asking) -> Result<(), Failure> {
+    pub(crate) async fn run_with_policies(&self, context: &CliContext) -> Result<(), Failure> {
         let delete_flag = Some(build!(DeleteFlagEdit {
             flag: self.key.clone()
         }));
@@ -268,7 +268,7 @@ impl DeleteCommand {
             at: self.why.at.clone(),
             request_approval: self.why.request_approval.then_some(true)
         });
-        let preview = asking.question(ops::PreviewChanges::new(&request)).await;
+        let preview = context.question(ops::PreviewChanges::new(&request)).await;
         let preview = preview.map_err(|failure| failure.with_option("at"))?;
         let mut changes: Vec<Change> = decode(&json!(preview.changes))?;
         for change in &mut changes {
@@ -278,40 +278,40 @@ impl DeleteCommand {
                 change.expected_version = self.if_version.or(change.expected_version);
             }
         }
-        post_and_report(asking, &json!(changes), &self.why, self.yes).await
+        post_and_report(context, &json!(changes), &self.why, self.yes).await
     }
 }
 
 /// Creates an object that must not exist.
 pub(crate) async fn create(
-    asking: &Asking,
+    context: &CliContext,
     place: &ObjectName,
     value: &Value,
     why: &WriteArgs,
 ) -> Result<(), Failure> {
-    put(asking, place, value, Some(Expected::Absent), why)
+    put(context, place, value, Some(Expected::Absent), why)
         .await
         .map_err(|failure| again(failure, place, "put"))
 }
 
 /// Writes an object under a precondition, and prints the old and the new version.
 pub(crate) async fn put(
-    asking: &Asking,
+    context: &CliContext,
     place: &ObjectName,
     value: &Value,
     precondition: Option<Expected>,
     why: &WriteArgs,
 ) -> Result<(), Failure> {
     let answer = match precondition {
-        Some(expected) => why.write(asking, place, Some(value), expected).await?,
+        Some(expected) => why.write(context, place, Some(value), expected).await?,
         // A PUT always has a precondition; a change set need not.
         None => {
             let change = Change::new(place.clone(), Some(value.clone()), None);
-            let set = post(asking, &json!([change]), why).await?;
+            let set = post(context, &json!([change]), why).await?;
             set.map(only_write)
         }
     };
-    report(asking, &place.key, &answer, |versions| match versions {
+    report(context, &place.key, &answer, |versions| match versions {
         (Some(previous), new) if previous == new => format!("unchanged, version {new}"),
         (Some(previous), new) => format!("version {previous} -> {new}"),
         (None, new) => format!("created at version {new}"),
@@ -329,15 +329,15 @@ pub(crate) fn only_write(set: ChangesWritten) -> Written {
 }
 
 /// What a write must find to replace nothing but what is there now.
-pub(crate) async fn current(asking: &Asking, place: &ObjectName) -> Result<Expected, Failure> {
-    let found = asking.find(place).await?;
+pub(crate) async fn current(context: &CliContext, place: &ObjectName) -> Result<Expected, Failure> {
+    let found = context.find(place).await?;
     Ok(found.map_or(Expected::Absent, |object| Expected::At(object.version)))
 }
 
 /// `pennon change`.
-pub async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failure> {
+pub async fn change(command: ChangeCommand, context: CliContext) -> Result<(), Failure> {
     post_and_report(
-        &asking,
+        &context,
         &read_file(&command.file)?,
         &command.why.with_live(command.live.clone()),
         command.yes,
@@ -346,16 +346,16 @@ pub async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failur
 }
 
 async fn post_and_report(
-    asking: &Asking,
+    context: &CliContext,
     changes: &Value,
     why: &WriteArgs,
     yes: bool,
 ) -> Result<(), Failure> {
-    let written = post(asking, changes, &why.with_review(Review::Print { yes })).await?;
-    let terminal = &asking.terminal;
+    let written = post(context, changes, &why.with_review(Review::Print { yes })).await?;
+    let terminal = &context.terminal;
     if !terminal.is_table() {
         terminal.value(&written.json())?;
-        return delivery::report(asking, written.into_inner().delivery);
+        return delivery::report(context, written.into_inner().delivery);
     }
     for result in &written.results {
         let object = shown(&object_name(&result.object));
@@ -366,26 +366,26 @@ async fn post_and_report(
     }
     terminal.line(format!("all at version {}", written.version))?;
     warnings::report(terminal, &written.warnings);
-    delivery::report(asking, written.into_inner().delivery)
+    delivery::report(context, written.into_inner().delivery)
 }
 
 /// Sends a change set.
 pub(crate) async fn post(
-    asking: &Asking,
+    context: &CliContext,
     changes: &Value,
     why: &WriteArgs,
 ) -> Result<Response<ChangesWritten>, Failure> {
-    send(asking, ops::PostChanges::new(changes).base(why.base), why).await
+    send(context, ops::PostChanges::new(changes).base(why.base), why).await
 }
 
 /// Prints the outcome of a write to one object.
 pub(crate) fn report(
-    asking: &Asking,
+    context: &CliContext,
     key: &str,
     written: &Response<Written>,
     say: impl Fn((Option<Version>, Version)) -> String,
 ) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
+    let terminal = &context.terminal;
     if terminal.is_table() {
         let outcome = say((written.previous_version, written.version));
         terminal.line(format!("{}: {outcome}", shown(key)))?;
@@ -393,7 +393,7 @@ pub(crate) fn report(
     } else {
         terminal.value(&written.json())?;
     }
-    delivery::report(asking, written.delivery.clone())
+    delivery::report(context, written.delivery.clone())
 }
 
 /// Adds to a conflict how to try again.
@@ -421,13 +421,13 @@ fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
 
 /// Sends a write. If it becomes a pending change, this reports that and ends the command.
 pub async fn send<O: WriteOperation + Clone>(
-    asking: &Asking,
+    context: &CliContext,
     operation: O,
     why: &WriteArgs,
 ) -> Result<Response<O::Response>, Failure> {
-    let response = why.send(asking, operation).await?;
+    let response = why.send(context, operation).await?;
     if let Some(pending) = response.pending()? {
-        super::pending_output::report(asking, &response.json(), &pending).await?;
+        super::pending_output::report(context, &response.json(), &pending).await?;
         return Err(Failure::finished());
     }
     Ok(response)
@@ -543,13 +543,17 @@ impl WriteArgs {
     }
 
     /// Fails if this is the dry run of an override that the node would refuse.
-    pub(crate) async fn check_override(&self, asking: &Asking, set: &Value) -> Result<(), Failure> {
+    pub(crate) async fn check_override(
+        &self,
+        context: &CliContext,
+        set: &Value,
+    ) -> Result<(), Failure> {
         if self.is_override && self.is_dry_run() {
             let post = ops::PostChanges::new(set).reason(self.reason.as_deref());
             let post = post
                 .approval(Some(Approval::Override))
                 .at(self.at.as_deref());
-            asking.question(DryRun::new(post)).await?;
+            context.question(DryRun::new(post)).await?;
         }
         Ok(())
     }
@@ -571,34 +575,34 @@ impl WriteArgs {
     /// Sends a write with these options. The response may be a pending change.
     pub(crate) async fn send<O: WriteOperation + Clone>(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         operation: O,
     ) -> Result<Response<O::Response>, Failure> {
-        let why = self.review.consent(asking, self, &operation).await?;
-        let mut asking = asking.clone();
-        asking.admin = match why.ack {
-            Ack::Committed => asking.admin,
-            Ack::Applied => asking.admin.with_ack(admin::Ack::Applied),
-            Ack::Delivered => asking.admin.with_ack(admin::Ack::Delivered),
-            Ack::Settled => asking.admin.with_ack_settled(),
+        let why = self.review.consent(context, self, &operation).await?;
+        let mut context = context.clone();
+        context.admin = match why.ack {
+            Ack::Committed => context.admin,
+            Ack::Applied => context.admin.with_ack(admin::Ack::Applied),
+            Ack::Delivered => context.admin.with_ack(admin::Ack::Delivered),
+            Ack::Settled => context.admin.with_ack_settled(),
         };
-        let response = self.dry.call(&asking, why.on(operation)).await;
+        let response = self.dry.call(&context, why.on(operation)).await;
         response.map_err(|failure| failure.with_option("at"))
     }
 
     /// Sends a conditional put, or without a value a delete.
     pub async fn write(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         object: &ObjectName,
         value: Option<&Value>,
         expected: Expected,
     ) -> Result<Response<Written>, Failure> {
         let Some(value) = value else {
             let delete = ops::DeleteObject::new(object).expecting(expected);
-            return send(asking, delete, self).await;
+            return send(context, delete, self).await;
         };
         let put = ops::PutObject::new(object, value).expecting(expected);
-        send(asking, put, self).await
+        send(context, put, self).await
     }
 }

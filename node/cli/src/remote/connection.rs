@@ -3,7 +3,7 @@
 //! What must hold: flags win over the environment, the environment over defaults; a token is never
 //! shown.
 //!
-//! Left out: what is asked. A command gets an [`Asking`] and knows nothing of addresses.
+//! Left out: what is asked. A command gets an [`CliContext`] and knows nothing of addresses.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -94,12 +94,12 @@ pub struct ConnectionArgs {
 
     /// What was made of all this.
     #[arg(skip)]
-    made: OnceLock<Asking>,
+    made: OnceLock<CliContext>,
 }
 
 /// What every command that talks to a cluster needs.
 #[derive(Clone, Debug)]
-pub struct Asking {
+pub struct CliContext {
     /// Reads and writes.
     pub admin: Admin,
     /// Prints.
@@ -131,7 +131,7 @@ pub(crate) fn objects(kind: Kind, environment: Option<&str>) -> ops::ListObjects
     ops::ListObjects::new(kind.as_str(), environment.filter(|_| kind.is_scoped()))
 }
 
-impl Asking {
+impl CliContext {
     /// The client that every command uses. It writes in the name of the local user.
     pub fn admin(
         urls: &[String],
@@ -226,7 +226,7 @@ impl ConnectionArgs {
     /// Says how old what was read may be, if it may be of any age.
     pub fn tell_staleness(&self) {
         let made = self.made.get().filter(|_| self.stale);
-        let Some(staleness) = made.and_then(|asking| asking.admin.staleness()) else {
+        let Some(staleness) = made.and_then(|context| context.admin.staleness()) else {
             return;
         };
         let said = match u64::try_from(staleness.as_millis()) {
@@ -239,7 +239,7 @@ impl ConnectionArgs {
     }
 
     /// Makes the client, or returns the one that was made. Nothing is sent yet.
-    pub fn asking(&self) -> Result<Asking, Failure> {
+    pub fn context(&self) -> Result<CliContext, Failure> {
         match self.made.get() {
             Some(made) => Ok(made.clone()),
             None => self
@@ -248,7 +248,7 @@ impl ConnectionArgs {
         }
     }
 
-    fn make(&self) -> Result<Asking, Failure> {
+    fn make(&self) -> Result<CliContext, Failure> {
         let authority = self.authority()?;
         let scheme = if authority.is_some() { "https" } else { "http" };
         let urls = self.url.iter().map(|url| with_scheme(scheme, url));
@@ -265,7 +265,7 @@ impl ConnectionArgs {
         });
         let from_file = jwt_file.map(|file| RenewedToken::new(move || read_token(&file).ok()));
         let renewed_token = job_token.or(from_file);
-        let mut admin = Asking::admin(&urls, token.as_deref(), self.timeout)?
+        let mut admin = CliContext::admin(&urls, token.as_deref(), self.timeout)?
             .with_renewed_token(renewed_token.clone());
         if let Some(authority) = &authority {
             admin = admin
@@ -277,7 +277,7 @@ impl ConnectionArgs {
         if self.stale {
             admin = admin.with_stale_reads();
         }
-        Ok(Asking {
+        Ok(CliContext {
             admin,
             terminal: self.terminal(),
             urls,
@@ -292,7 +292,7 @@ impl ConnectionArgs {
     /// With `--wait-for-node`, waits until one of the nodes is ready.
     pub async fn wait_for_node(&self) -> Result<(), Failure> {
         if self.wait_for_node {
-            let admin = self.asking()?.admin.with_wait_for_node();
+            let admin = self.context()?.admin.with_wait_for_node();
             admin.call(ops::CheckReady::new()).await?;
         }
         Ok(())

@@ -8,21 +8,21 @@ use pennon_editing::present::words::meant;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::Kind;
 
-use super::connection::Asking;
+use super::connection::CliContext;
 use crate::failure::Failure;
 
 pub(crate) async fn request(
-    asking: &Asking,
+    context: &CliContext,
     environment: &str,
     request: &DescribeRequest,
 ) -> Result<Vec<FlagDescription>, Failure> {
-    let response = asking.question(ops::DescribeFlags::new(environment, request));
+    let response = context.question(ops::DescribeFlags::new(environment, request));
     Ok(response.await?.into_inner().items)
 }
 
 /// The state, summary and activity of any number of flags.
 pub(crate) async fn flags(
-    asking: &Asking,
+    context: &CliContext,
     environment: &str,
     keys: &[String],
 ) -> Result<Vec<FlagDescription>, Failure> {
@@ -31,14 +31,14 @@ pub(crate) async fn flags(
         let some = build!(DescribeRequest {
             flags: some.to_vec()
         });
-        all.extend(request(asking, environment, &some).await?);
+        all.extend(request(context, environment, &some).await?);
     }
     Ok(all)
 }
 
 /// By flag, where its targeting has a value. Without an environment, each place begins with its own.
 pub(crate) async fn mentions(
-    asking: &Asking,
+    context: &CliContext,
     environment: Option<&str>,
     keys: &[String],
     value: &str,
@@ -46,7 +46,7 @@ pub(crate) async fn mentions(
     let environments = match environment {
         Some(only) => vec![only.to_owned()],
         None => {
-            let all = asking.list(Kind::Environment, None).await?;
+            let all = context.list(Kind::Environment, None).await?;
             all.items.iter().map(|one| one.key.clone()).collect()
         }
     };
@@ -58,7 +58,7 @@ pub(crate) async fn mentions(
                 flags: some.to_vec(),
                 mentions: Some(value.into())
             });
-            for flag in request(asking, name, &some).await? {
+            for flag in request(context, name, &some).await? {
                 let places = flag.mentions.into_iter().flatten();
                 let places = places.map(|place| format!("{prefix}{place}"));
                 found.entry(flag.key).or_default().extend(places);
@@ -70,7 +70,7 @@ pub(crate) async fn mentions(
 
 /// One flag with its rules. An unknown flag has none.
 pub(crate) async fn rules(
-    asking: &Asking,
+    context: &CliContext,
     environment: &str,
     key: &str,
 ) -> Result<FlagDescription, Failure> {
@@ -78,18 +78,21 @@ pub(crate) async fn rules(
         flags: vec![key.into()],
         detailed: Some(true)
     });
-    Ok(request(asking, environment, &one)
+    Ok(request(context, environment, &one)
         .await?
         .pop()
         .unwrap_or_default())
 }
 
 /// The flag of an object that is a policy, for the words of a diff. Without one, the diff names the variants.
-pub(crate) async fn flag_of(asking: &Asking, object: &ObjectName) -> Result<Option<Flag>, Failure> {
+pub(crate) async fn flag_of(
+    context: &CliContext,
+    object: &ObjectName,
+) -> Result<Option<Flag>, Failure> {
     if object.kind != "policy" {
         return Ok(None);
     }
-    let found = asking
+    let found = context
         .find(&ObjectName::new("flag", None, &object.key))
         .await?;
     Ok(found.and_then(|flag| Flag::from_stored(&flag.value).ok()))
@@ -108,8 +111,8 @@ pub(crate) fn owners(flag: &FlagDescription) -> Owners {
 }
 
 /// A flag's definition, for the names and labels of its variants. Without it they stay as they are, so errors are left to the command's own request.
-pub(crate) async fn definition(asking: &Asking, flag: &str) -> Option<Flag> {
-    let found = asking
+pub(crate) async fn definition(context: &CliContext, flag: &str) -> Option<Flag> {
+    let found = context
         .find(&ObjectName::new(Kind::Flag.as_str(), None, flag))
         .await
         .ok()??;
@@ -117,8 +120,8 @@ pub(crate) async fn definition(asking: &Asking, flag: &str) -> Option<Flag> {
 }
 
 /// All definitions by their keys, likewise.
-pub(crate) async fn definitions(asking: &Asking) -> BTreeMap<String, Flag> {
-    let all = asking
+pub(crate) async fn definitions(context: &CliContext) -> BTreeMap<String, Flag> {
+    let all = context
         .list(Kind::Flag, None)
         .await
         .into_iter()
@@ -128,8 +131,8 @@ pub(crate) async fn definitions(asking: &Asking) -> BTreeMap<String, Flag> {
 }
 
 /// The name of a variant that may be given as `true` or `false`.
-pub(crate) async fn variant_name(asking: &Asking, flag: &str, text: &str) -> String {
-    match definition(asking, flag).await {
+pub(crate) async fn variant_name(context: &CliContext, flag: &str, text: &str) -> String {
+    match definition(context, flag).await {
         Some(flag) => meant(&flag, text).into(),
         None => text.into(),
     }

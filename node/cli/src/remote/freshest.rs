@@ -6,13 +6,13 @@ use futures_util::future::join_all;
 use pennon_client::admin::Response;
 use pennon_client::api::Operation;
 
-use super::connection::Asking;
+use super::connection::CliContext;
 use crate::failure::Failure;
 
 /// The wait for the other URLs. A node itself waits a second for members that do not answer.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Asking {
+impl CliContext {
     /// Warns if an answer came from a node that lags.
     pub(crate) fn warn_of_lag(&self) {
         if self.admin.has_lagged() {
@@ -27,7 +27,7 @@ impl Asking {
     pub(crate) async fn call_freshest<O: Operation>(
         &self,
         operation: impl Fn() -> O,
-    ) -> Result<(Response<O::Response>, Asking), Failure> {
+    ) -> Result<(Response<O::Response>, CliContext), Failure> {
         let first = self.call(operation()).await;
         // A node that is cut off still answers at once, and would show a flag that was just disabled as enabled.
         if self.admin.has_lagged() && self.urls.len() > 1 {
@@ -41,11 +41,11 @@ impl Asking {
             });
             let answers = join_all(asked).await.into_iter().flatten();
             if let Some((_, response, admin)) = answers.min_by_key(|(lag, ..)| *lag) {
-                let asking = Asking {
+                let context = CliContext {
                     admin,
                     ..self.clone()
                 };
-                return Ok((response, asking));
+                return Ok((response, context));
             }
         }
         Ok((first?, self.clone()))

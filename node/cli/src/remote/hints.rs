@@ -14,7 +14,7 @@ use strsim::osa_distance;
 
 use crate::failure::Failure;
 use crate::output::terminal::{shown, some_of};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// So many flags are compared with what was typed; in a larger cluster only the first ones.
 const FLAGS_MAX: u32 = 10_000;
@@ -32,14 +32,14 @@ const CHARS_MAX: usize = 256;
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Says what is wrong with the cluster when a command takes long, if that is why.
-pub async fn why_it_takes_long(asking: Option<Asking>) {
-    let Some(asking) = asking else { return };
+pub async fn why_it_takes_long(context: Option<CliContext>) {
+    let Some(context) = context else { return };
     tokio::time::sleep(SILENCE_MAX).await;
-    let admin = asking.admin.with_timeout(SILENCE_MAX);
+    let admin = context.admin.with_timeout(SILENCE_MAX);
     if let Ok(cluster) = admin.cluster().await
         && !cluster.is_healthy()
     {
-        asking
+        context
             .terminal
             .note(format!("still waiting; {}", shown(&cluster.verdict)));
     }
@@ -47,19 +47,19 @@ pub async fn why_it_takes_long(asking: Option<Asking>) {
 
 /// Adds the name that was probably meant in place of one that does not exist.
 pub(crate) async fn with_nearest(
-    asking: &Asking,
+    context: &CliContext,
     missing: &ObjectName,
     failure: Failure,
 ) -> Failure {
     let list = match missing.kind.as_str() {
-        "environment" => return with_environment(asking, &missing.key, failure).await,
+        "environment" => return with_environment(context, &missing.key, failure).await,
         "pending" => return failure.hint("To find its ID: pennon pending list"),
         "policy" => ops::ListObjects::new("flag", None),
         kind => ops::ListObjects::new(kind, missing.environment.as_deref()),
     };
     match nearest(
         &missing.key,
-        &keys(asking, list.limit(FLAGS_MAX))
+        &keys(context, list.limit(FLAGS_MAX))
             .await
             .unwrap_or_default(),
     ) {
@@ -69,11 +69,11 @@ pub(crate) async fn with_nearest(
 }
 
 /// Warns if nothing uses a project. Projects need not be created, so a mistyped one is valid.
-pub async fn check_project(asking: &Asking, project: &str) -> Result<(), Failure> {
-    let mut asking = asking.clone();
-    asking.admin = asking.admin.with_timeout(SILENCE_MAX);
+pub async fn check_project(context: &CliContext, project: &str) -> Result<(), Failure> {
+    let mut context = context.clone();
+    context.admin = context.admin.with_timeout(SILENCE_MAX);
     let first = ops::ListFlags::new().project(project).limit(1);
-    if !asking.call(first).await?.items.is_empty() {
+    if !context.call(first).await?.items.is_empty() {
         return Ok(());
     }
     let mut used = BTreeSet::new();
@@ -83,13 +83,13 @@ pub async fn check_project(asking: &Asking, project: &str) -> Result<(), Failure
         let roles = roles.flat_map(|(_, roles)| list(roles));
         used.extend(roles.filter_map(|role| Some(role.as_str()?.split_once(':')?.1.to_owned())));
     };
-    asking.each(Kind::Flag, None, &mut visit).await?;
-    for env in &asking.list(Kind::Environment, None).await?.items {
-        asking
+    context.each(Kind::Flag, None, &mut visit).await?;
+    for env in &context.list(Kind::Environment, None).await?.items {
+        context
             .each(Kind::Segment, Some(&env.key), &mut visit)
             .await?;
     }
-    let users = match asking.each(Kind::Token, None, visit).await {
+    let users = match context.each(Kind::Token, None, visit).await {
         Ok(()) => "flag, segment or token",
         Err(_) => "flag or segment that you can see",
     };
@@ -97,7 +97,7 @@ pub async fn check_project(asking: &Asking, project: &str) -> Result<(), Failure
         let used = Vec::from_iter(used);
         let meant = nearest(project, &used).map(|name| format!("; did you mean {name}?"));
         let text = format!("warning: no {users} uses project {project} yet");
-        asking
+        context
             .terminal
             .note(shown(&(text + &meant.unwrap_or_default())));
     }
@@ -105,8 +105,8 @@ pub async fn check_project(asking: &Asking, project: &str) -> Result<(), Failure
 }
 
 /// Adds, to a failure because something does not exist, the environment that was probably meant.
-async fn with_environment(asking: &Asking, env: &str, failure: Failure) -> Failure {
-    let keys = match keys(asking, ops::ListObjects::new("environment", None)).await {
+async fn with_environment(context: &CliContext, env: &str, failure: Failure) -> Failure {
+    let keys = match keys(context, ops::ListObjects::new("environment", None)).await {
         Some(keys) if keys.is_empty() => {
             return failure.hint(format!(
                 "No environments exist yet: pennon env create {}",
@@ -134,8 +134,8 @@ pub(crate) fn command(object: &ObjectName, verb: &str) -> String {
 }
 
 /// The keys of the first page of a list; `None` when it cannot be read.
-async fn keys(asking: &Asking, list: ops::ListObjects) -> Option<Vec<String>> {
-    let list = asking.call(list).await.ok()?.into_inner();
+async fn keys(context: &CliContext, list: ops::ListObjects) -> Option<Vec<String>> {
+    let list = context.call(list).await.ok()?.into_inner();
     Some(list.items.into_iter().map(|item| item.key).collect())
 }
 

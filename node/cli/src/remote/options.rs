@@ -6,7 +6,7 @@ use clap::{ArgMatches, Command};
 use pennon_client::api::{NotFoundProblem, ObjectName};
 use pennon_editing::edits::list;
 
-use super::connection::Asking;
+use super::connection::CliContext;
 use super::hints;
 use crate::failure::Failure;
 
@@ -62,7 +62,7 @@ fn given(command: &Command, matches: &ArgMatches) -> Vec<Given> {
 }
 
 pub async fn explained(
-    asking: &Asking,
+    context: &CliContext,
     command: &Command,
     matches: &ArgMatches,
     mut failure: Failure,
@@ -73,7 +73,7 @@ pub async fn explained(
         ..
     }) = serde_json::from_value(problem.clone())
     {
-        return hints::with_nearest(asking, &missing, failure).await;
+        return hints::with_nearest(context, &missing, failure).await;
     }
     let given = given(command, matches);
     let find = |field: &str| given.iter().find(|one| one.sets(field));
@@ -92,7 +92,7 @@ pub async fn explained(
         .into_iter()
         .flat_map(|option| named_objects(option, environment))
     {
-        failure = hints::with_nearest(asking, &missing, failure).await;
+        failure = hints::with_nearest(context, &missing, failure).await;
     }
     failure.with_places(|pointer| match pointer.strip_prefix("/variants/") {
         // The rest is a place in the user's own value.

@@ -20,7 +20,7 @@ use pennon_cli::output::terminal::{
     Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted, shown,
 };
 use pennon_cli::output::warnings;
-use pennon_cli::remote::connection::Asking;
+use pennon_cli::remote::connection::CliContext;
 use pennon_cli::remote::documents::id_of;
 use pennon_client::Version;
 use pennon_client::admin::Expected;
@@ -105,15 +105,15 @@ pub(crate) struct RestoreCommand {
 }
 
 /// `pennon backup`.
-pub(crate) async fn backup(command: BackupCommand, asking: Asking) -> Result<(), Failure> {
+pub(crate) async fn backup(command: BackupCommand, context: CliContext) -> Result<(), Failure> {
     match (command.command, command.file) {
-        (Some(BackupSubcommand::Verify { file }), _) => check(&asking.terminal, &file),
-        (None, Some(file)) => take(&asking, &file, command.force).await,
+        (Some(BackupSubcommand::Verify { file }), _) => check(&context.terminal, &file),
+        (None, Some(file)) => take(&context, &file, command.force).await,
         (None, None) => Err(Failure::usage("a backup file name is required")),
     }
 }
 
-async fn take(asking: &Asking, file: &Path, force: bool) -> Result<(), Failure> {
+async fn take(context: &CliContext, file: &Path, force: bool) -> Result<(), Failure> {
     if !force && file.exists() {
         let text = format!(
             "{} exists; choose another file name or use --force",
@@ -122,28 +122,28 @@ async fn take(asking: &Asking, file: &Path, force: bool) -> Result<(), Failure> 
         return Err(Failure::usage(text));
     }
     let aside = aside_of(file)?;
-    check_quorum(asking).await?;
-    let new = fetch(asking, file, &aside).await?;
+    check_quorum(context).await?;
+    let new = fetch(context, file, &aside).await?;
     let backup = open(&aside)?;
     new.commit()
         .map_err(|why| Failure::unwritable(file, &why))?;
     sync_directory(file)?;
-    say(&asking.terminal, file, &backup, "saved")
+    say(&context.terminal, file, &backup, "saved")
 }
 
 /// Without a quorum, a small read says so, where a transfer would only time out. The transfer reports other failures.
-async fn check_quorum(asking: &Asking) -> Result<(), Failure> {
-    match asking.list(Kind::Environment, None).await {
+async fn check_quorum(context: &CliContext) -> Result<(), Failure> {
+    match context.list(Kind::Environment, None).await {
         Err(failure) if failure.exit() == Exit::Unreachable => Err(failure),
         _ => Ok(()),
     }
 }
 
-async fn fetch(asking: &Asking, file: &Path, aside: &Path) -> Result<Replacement, Failure> {
+async fn fetch(context: &CliContext, file: &Path, aside: &Path) -> Result<Replacement, Failure> {
     let unwritable = |why| Failure::unwritable(aside, &why);
     let new = Replacement::new(file, aside).map_err(unwritable)?;
     let mut keep = |piece: &[u8]| new.file().write_all(piece);
-    asking.admin.download("/v1/backup", &mut keep).await?;
+    context.admin.download("/v1/backup", &mut keep).await?;
     new.file().sync_all().map_err(unwritable)?;
     Ok(new)
 }
@@ -252,7 +252,7 @@ fn note_other_cluster(terminal: &Terminal, backup: &Machine) {
 }
 
 /// `pennon restore`.
-pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(), Failure> {
+pub(crate) async fn restore(command: RestoreCommand, context: CliContext) -> Result<(), Failure> {
     let backup = open(&command.file)?;
     let machine = backup.machine();
     let has_records = machine.count(Kind::AppliedFile) > 0;
@@ -266,11 +266,11 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         Compact::of(&item)
     });
     let restore = ops::Restore::of(&Vec::from_iter(wanted)).force(command.force.then_some(true));
-    check_quorum(&asking).await?;
-    let backup_version = own_version(&asking, machine).await?;
+    check_quorum(&context).await?;
+    let backup_version = own_version(&context, machine).await?;
     let restore = restore.backup_version(backup_version);
-    let is_stranding = strands_clients(&asking, machine).await?;
-    let preview = asking.question(restore.clone().dry_run(true)).await?;
+    let is_stranding = strands_clients(&context, machine).await?;
+    let preview = context.question(restore.clone().dry_run(true)).await?;
     let objects = &preview.objects;
     let ids: Vec<_> = objects
         .iter()
@@ -278,7 +278,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         .collect::<Result<_, _>>()?;
     // Deletions are ordered by what the objects refer to.
     let current = match preview.deleted > 0 {
-        true => repository::configuration(&asking).await?.0,
+        true => repository::configuration(&context).await?.0,
         false => BTreeMap::new(),
     };
     let writes = ids.iter().zip(objects).map(|(object, one)| Write {
@@ -290,34 +290,34 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
             .map(|_| stored::value(machine, object).into()),
     });
     let sets = ChangeSets::new(writes.collect()).of_backup(backup_version);
-    sets.announce(&asking);
+    sets.announce(&context);
     if command.why.is_dry_run() || objects.is_empty() {
-        report(&asking, &preview, true, sets.count())?;
+        report(&context, &preview, true, sets.count())?;
         return match command.yes && !command.why.is_dry_run() {
             true => {
                 if has_records {
-                    restore_records(&asking, restore, &command.why).await?;
+                    restore_records(&context, restore, &command.why).await?;
                 }
-                finish(&asking, machine, is_stranding).await
+                finish(&context, machine, is_stranding).await
             }
             false => Ok(()),
         };
     }
     if !command.yes {
-        report(&asking, &preview, true, sets.count())?;
+        report(&context, &preview, true, sets.count())?;
         agree("Restore?", "use --yes to restore or --dry-run to preview")?;
     }
     let restored = if sets.is_atomic() {
-        let done = send(&asking, restore.onto(preview.onto.as_str()), &command.why).await?;
+        let done = send(&context, restore.onto(preview.onto.as_str()), &command.why).await?;
         done.into_inner()
     } else {
         let base = Some(preview.base.unwrap_or(preview.version));
         let last = sets
-            .post(&asking, &command.why.with_base(base), true)
+            .post(&context, &command.why.with_base(base), true)
             .await?
             .written;
         if has_records {
-            restore_records(&asking, restore, &command.why).await?;
+            restore_records(&context, restore, &command.why).await?;
         }
         let mut restored = preview.into_inner();
         (restored.version, restored.delivery) = (last.version, last.delivery);
@@ -327,52 +327,52 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         restored.warnings.extend(last.warnings);
         restored
     };
-    report(&asking, &restored, false, sets.count())?;
-    if asking.terminal.is_table() {
-        warnings::report(&asking.terminal, &restored.warnings);
+    report(&context, &restored, false, sets.count())?;
+    if context.terminal.is_table() {
+        warnings::report(&context.terminal, &restored.warnings);
     }
-    finish(&asking, machine, is_stranding).await?;
-    delivery::report(&asking, restored.delivery)
+    finish(&context, machine, is_stranding).await?;
+    delivery::report(&context, restored.delivery)
 }
 
 /// The version of a backup, if it is one of this cluster's.
-async fn own_version(asking: &Asking, backup: &Machine) -> Result<Option<Version>, Failure> {
-    let cluster = asking.admin.cluster().await?;
+async fn own_version(context: &CliContext, backup: &Machine) -> Result<Option<Version>, Failure> {
+    let cluster = context.admin.cluster().await?;
     let is_own = cluster.cluster_id == backup.cluster().to_string();
     Ok(is_own.then(|| backup.version()))
 }
 
 /// A restore that finds every object equal writes only the records of applied files.
 async fn restore_records(
-    asking: &Asking,
+    context: &CliContext,
     restore: ops::Restore,
     why: &WriteArgs,
 ) -> Result<(), Failure> {
-    let preview = asking.question(restore.clone().dry_run(true)).await?;
+    let preview = context.question(restore.clone().dry_run(true)).await?;
     if !preview.objects.is_empty() {
         let text = "the configuration has changed meanwhile, so the records of applied files are not restored";
         return Err(Failure::new(Exit::Conflict, text).hint("Run the restore again."));
     }
-    send(asking, restore.onto(preview.onto.as_str()), why)
+    send(context, restore.onto(preview.onto.as_str()), why)
         .await
         .map(drop)
 }
 
 /// What follows the configuration. Repeating the restore repeats what is missing of it.
-async fn finish(asking: &Asking, backup: &Machine, is_stranding: bool) -> Result<(), Failure> {
+async fn finish(context: &CliContext, backup: &Machine, is_stranding: bool) -> Result<(), Failure> {
     let hint = "The configuration is restored. Run the restore again with --yes to finish it.";
-    let disabled = repeat_kill_switches(asking, backup).await;
+    let disabled = repeat_kill_switches(context, backup).await;
     disabled.map_err(|why| why.hint(hint))?;
     // Last, so that clients of the other cluster accept no partial restore.
     if is_stranding {
-        let raised = continue_versions(asking, backup).await;
+        let raised = continue_versions(context, backup).await;
         raised.map_err(|why| why.hint(hint))?;
     }
     Ok(())
 }
 
 /// Disables again what a kill switch kept off in the backup, since only a disable writes a record or a hold.
-async fn repeat_kill_switches(asking: &Asking, backup: &Machine) -> Result<(), Failure> {
+async fn repeat_kill_switches(context: &CliContext, backup: &Machine) -> Result<(), Failure> {
     let records = backup.all_objects().map(|(id, _)| id);
     for id in records.filter(|id| id.kind() == Kind::KillSwitch) {
         let Some((environment, record)) = id
@@ -381,7 +381,7 @@ async fn repeat_kill_switches(asking: &Asking, backup: &Machine) -> Result<(), F
         else {
             continue;
         };
-        let found = asking.find(&named(id)).await?;
+        let found = context.find(&named(id)).await?;
         let has_hold = |found: &Value| found["hold"] == true;
         if found.is_some_and(|found| has_hold(&found.value) || !record.hold) {
             continue;
@@ -389,14 +389,14 @@ async fn repeat_kill_switches(asking: &Asking, backup: &Machine) -> Result<(), F
         let mut reason = format!("restored: {record}");
         reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
         let disable = ops::DisableFlag::new(environment.as_str(), id.key());
-        asking
+        context
             .call(
                 disable
                     .hold(record.hold.then_some(true))
                     .reason(reason.as_str()),
             )
             .await?;
-        asking
+        context
             .terminal
             .note(shown(&format!("{} in {environment} is {record}", id.key())));
     }
@@ -404,16 +404,16 @@ async fn repeat_kill_switches(asking: &Asking, backup: &Machine) -> Result<(), F
 }
 
 /// Whether the clients of the backup's cluster would reject this one for its lower versions. Says so.
-async fn strands_clients(asking: &Asking, backup: &Machine) -> Result<bool, Failure> {
-    let cluster = asking.admin.cluster().await?;
+async fn strands_clients(context: &CliContext, backup: &Machine) -> Result<bool, Failure> {
+    let cluster = context.admin.cluster().await?;
     let old = backup.cluster().to_string();
     if cluster.cluster_id != old {
-        note_other_cluster(&asking.terminal, backup);
+        note_other_cluster(&context.terminal, backup);
     }
     if cluster.cluster_id == old || !predecessor(backup).is_ahead_of(cluster.version.get()) {
         return Ok(false);
     }
-    asking.terminal.note(format!(
+    context.terminal.note(format!(
         "the backup is of cluster {old}; \
          the restore raises the version so that its clients accept this cluster"
     ));
@@ -428,27 +428,27 @@ fn predecessor(backup: &Machine) -> Predecessor {
     predecessor
 }
 
-async fn continue_versions(asking: &Asking, backup: &Machine) -> Result<(), Failure> {
+async fn continue_versions(context: &CliContext, backup: &Machine) -> Result<(), Failure> {
     let name = ObjectName::new(
         Kind::Predecessor.as_str(),
         None,
         &backup.cluster().to_string(),
     );
-    let expected = asking
+    let expected = context
         .find(&name)
         .await?
         .map_or(Expected::Absent, |_| Expected::Exists);
     let put = ops::PutObject::new(&name, &json!(predecessor(backup))).expecting(expected);
-    asking.call(put).await.map(drop)
+    context.call(put).await.map(drop)
 }
 
 fn report(
-    asking: &Asking,
+    context: &CliContext,
     restored: &Restored,
     is_preview: bool,
     change_sets: usize,
 ) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
+    let terminal = &context.terminal;
     if !terminal.is_table() {
         let (first, rest) = (restored, json!({"change_sets": change_sets}));
         return terminal.value(&Joined { first, rest });
@@ -493,7 +493,7 @@ fn report(
             ]
         };
         let head = ["", "KIND", "ENVIRONMENT", "KEY", "CURRENT VERSION"];
-        print_rows(asking, &head, all.iter().take(SHOWN_MAX).map(row))?;
+        print_rows(context, &head, all.iter().take(SHOWN_MAX).map(row))?;
         terminal.more(all.len())?;
         warnings::report(terminal, warnings);
     }

@@ -22,7 +22,7 @@ use clap::Args;
 use futures_util::future::{join_all, select_all};
 use pennon_cli::failure::Failure;
 use pennon_cli::output::terminal::{Terminal, counted};
-use pennon_cli::remote::connection::Asking;
+use pennon_cli::remote::connection::CliContext;
 use pennon_cli::signals::Signals;
 use pennon_client::api::{WriteOperation, ops};
 use pennon_cluster::net::TcpConnect;
@@ -400,11 +400,11 @@ async fn show(
     let own_urls = files
         .as_ref()
         .map_or(urls, |files| std::slice::from_ref(&files.own_url));
-    let mut admin = Asking::admin(own_urls, None, READY_MAX)?;
+    let mut admin = CliContext::admin(own_urls, None, READY_MAX)?;
     if command.demo {
         admin = admin.with_actor("demo")?;
     }
-    let asking = Asking {
+    let context = CliContext {
         admin,
         terminal,
         urls: urls.to_vec(),
@@ -415,15 +415,15 @@ async fn show(
         timeout: READY_MAX,
     };
     if let (Some(files), Some(node)) = (files, nodes.first()) {
-        return files.serve(&asking, &*node.core().await).await;
+        return files.serve(&context, &*node.core().await).await;
     }
     if let Some(node) = nodes.first()
         && node.core().await.view().has_tokens()
     {
-        return terminal.line(screen::closed(&asking, &command.data, command.demo));
+        return terminal.line(screen::closed(&context, &command.data, command.demo));
     }
-    let environments = asking.list(Kind::Environment, None).await?;
-    let flags = asking.list(Kind::Flag, None).await?;
+    let environments = context.list(Kind::Environment, None).await?;
+    let flags = context.list(Kind::Flag, None).await?;
     let is_new = environments.items.is_empty() && flags.items.is_empty();
     let sampled = is_new && !command.no_sample;
     if sampled {
@@ -433,7 +433,7 @@ async fn show(
             demo::extend(&mut sample);
         }
         let sample = Value::from(sample);
-        asking
+        context
             .call(ops::PostChanges::new(&sample).reason("sample of pennon dev"))
             .await?;
         if let Some(node) = nodes.first() {
@@ -441,9 +441,9 @@ async fn show(
         }
     }
     if command.demo {
-        return demo::run(&asking, &command.data, sampled, shop).await;
+        return demo::run(&context, &command.data, sampled, shop).await;
     }
-    let screen = screen::screen(&asking, &command.data, sampled).await?;
+    let screen = screen::screen(&context, &command.data, sampled).await?;
     terminal.line(screen)
 }
 

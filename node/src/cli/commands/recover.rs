@@ -13,7 +13,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::terminal::{Terminal, shown};
-use pennon_cli::remote::connection::{Asking, ConnectionArgs, URL_DEFAULT, read_token};
+use pennon_cli::remote::connection::{CliContext, ConnectionArgs, URL_DEFAULT, read_token};
 use pennon_cluster::clock::{Clock, SystemClock};
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_raft_store::backup::{Amendments, FirstNode, Recovered, Remains, Source};
@@ -96,7 +96,7 @@ impl RecoverCommand {
         let remains = Remains::read(&source).map_err(|why| failed(&why))?;
         let mut amendments = self.amendments(remains.machine())?;
         if amendments.replace {
-            check_no_quorum(&connection.asking()?, &remains).await?;
+            check_no_quorum(&connection.context()?, &remains).await?;
         }
         let kept_off = self.ask_relays(connection, remains.machine()).await?;
         amendments.disable.extend(kept_off.keys().cloned());
@@ -147,7 +147,7 @@ impl RecoverCommand {
             .iter()
             .map(|file| read_token(file).map(Some));
         let tokens: Vec<_> = tokens.collect::<Result<_, _>>()?;
-        let asking = match connection.asking() {
+        let context = match connection.context() {
             // A recovery needs no connection.
             Err(why) if tokens.is_empty() => {
                 connection
@@ -155,9 +155,9 @@ impl RecoverCommand {
                     .note(format!("no relay was asked, after this {}", why.text()));
                 return Ok(BTreeMap::new());
             }
-            asking => asking?,
+            context => context?,
         };
-        relays::later_disables(&asking, &tokens, old).await
+        relays::later_disables(&context, &tokens, old).await
     }
 
     fn amendments(&self, old: &Machine) -> Result<Amendments, Failure> {
@@ -298,26 +298,26 @@ fn backup_warning(last_change_ms: u64, now_ms: u64) -> String {
 }
 
 /// Asks the readiness probe, which needs no token. A member that cannot be reached reports nothing.
-async fn check_no_quorum(asking: &Asking, remains: &Remains<'_>) -> Result<(), Failure> {
+async fn check_no_quorum(context: &CliContext, remains: &Remains<'_>) -> Result<(), Failure> {
     let is_tls =
-        asking.urls.iter().any(|url| url.starts_with("https:")) || asking.authority.is_some();
+        context.urls.iter().any(|url| url.starts_with("https:")) || context.authority.is_some();
     let scheme = if is_tls { "https" } else { "http" };
     let members = remains.members().into_iter();
     let mut urls = Vec::from_iter(members.map(|member| format!("{scheme}://{}", member.api)));
     urls.extend(
-        asking
+        context
             .urls
             .iter()
             .filter(|url| *url != URL_DEFAULT)
             .cloned(),
     );
     let cluster = remains.machine().cluster().to_string();
-    let checks = join_all(urls.iter().map(|url| check_member(asking, url, &cluster)));
+    let checks = join_all(urls.iter().map(|url| check_member(context, url, &cluster)));
     checks.await.into_iter().collect()
 }
 
-async fn check_member(asking: &Asking, url: &str, cluster: &str) -> Result<(), Failure> {
-    let admin = asking.admin_for(url, None)?.with_timeout(ANSWER_MAX);
+async fn check_member(context: &CliContext, url: &str, cluster: &str) -> Result<(), Failure> {
+    let admin = context.admin_for(url, None)?.with_timeout(ANSWER_MAX);
     let ready = admin.request(
         http::Method::GET,
         "/readyz?for=stream",

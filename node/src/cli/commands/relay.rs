@@ -94,7 +94,7 @@ pub(crate) struct RelayCommand {
 
 /// Runs a relay until a signal ends it.
 pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> Result<(), Failure> {
-    let asking = connection.asking()?;
+    let context = connection.context()?;
     let host = || {
         rustix::system::uname()
             .nodename()
@@ -111,13 +111,13 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
     }
     let mut signals = Signals::take()?;
     let mut random: StdRng = rand::make_rng();
-    let nodes = asking.urls.iter().map(|url| asking.admin_for(url, None));
+    let nodes = context.urls.iter().map(|url| context.admin_for(url, None));
     let mut nodes: Vec<_> = nodes.collect::<Result<_, _>>()?;
     nodes.shuffle(&mut random);
     let listener = listen(
         "--listen",
         &command.listen,
-        command.insecure || asking.token.is_some(),
+        command.insecure || context.token.is_some(),
     )
     .await?;
     let address = address(&listener);
@@ -137,7 +137,7 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
     let options = RelayOptions {
         name: name.clone(),
         nodes,
-        token: asking.token.clone(),
+        token: context.token.clone(),
         storage: Storage::Directory(command.data.clone()),
         clock: Arc::new(SystemClock),
         seed: random.random(),

@@ -27,7 +27,7 @@ use super::seen::{
     Refusal, Seen, Silence, TokenGiven,
 };
 use crate::failure::Failure;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// Rounds of questions, one after the other: the addresses; the members, the token and the list of
 /// environments; who has what.
@@ -46,10 +46,10 @@ const BROWSER: &str = "pn_browser_";
 ///
 /// # Errors
 /// Only when the command line cannot be carried out.
-pub(super) async fn look(asking: &Asking, environment: Option<&str>) -> Result<Seen, Failure> {
-    let within = (asking.timeout / ROUNDS).max(ROUND_MIN);
-    let asker = Asker { asking, within };
-    let given = join_all(asking.urls.iter().map(|url| asker.given(url))).await;
+pub(super) async fn look(context: &CliContext, environment: Option<&str>) -> Result<Seen, Failure> {
+    let within = (context.timeout / ROUNDS).max(ROUND_MIN);
+    let asker = Asker { context, within };
+    let given = join_all(context.urls.iter().map(|url| asker.given(url))).await;
     let given = given.into_iter().collect::<Result<Vec<_>, _>>()?;
     let Some(at) = base(&given) else {
         return Ok(nobody(given));
@@ -130,7 +130,7 @@ pub(super) fn base(given: &[Given]) -> Option<usize> {
 }
 
 struct Asker<'a> {
-    asking: &'a Asking,
+    context: &'a CliContext,
     /// For one round.
     within: Duration,
 }
@@ -145,7 +145,7 @@ impl Asker<'_> {
     ) -> Result<Admin, Error> {
         let admin = Admin::new([url], token, connector)?;
         let admin = admin.with_timeout(self.within).with_attempts_max(1);
-        match &self.asking.authority {
+        match &self.context.authority {
             Some(authority) => admin.with_root_certificate(authority),
             None => Ok(admin),
         }
@@ -153,7 +153,7 @@ impl Asker<'_> {
 
     /// The same with the token that was given.
     fn with_token(&self, url: &str) -> Result<Admin, Error> {
-        self.admin(url, self.asking.token.as_deref(), Arc::new(TcpConnector))
+        self.admin(url, self.context.token.as_deref(), Arc::new(TcpConnector))
     }
 
     async fn given(&self, url: &str) -> Result<Given, Failure> {
@@ -208,7 +208,7 @@ impl Asker<'_> {
         };
         let nobody = self.admin(url, None, Arc::new(TcpConnector))?;
         let with = all(self.with_token(url)?);
-        Ok(match &self.asking.token {
+        Ok(match &self.context.token {
             None => Access {
                 with: with.await,
                 token: None,
@@ -428,7 +428,7 @@ mod tests {
         let connection = ConnectionArgs::from_arg_matches(&matches).unwrap();
 
         let began = Instant::now();
-        let seen = look(&connection.asking().unwrap(), None).await.unwrap();
+        let seen = look(&connection.context().unwrap(), None).await.unwrap();
         assert!(seen.given[0].place.node.is_err());
         assert_eq!(began.elapsed().as_secs(), 3);
     }

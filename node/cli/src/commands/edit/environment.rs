@@ -5,10 +5,10 @@ use pennon_client::api::{CopyEnvironmentEdit, DeleteEnvironmentEdit, PreviewRequ
 use super::ReviewArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::Failure;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 pub(crate) async fn copy(
-    asking: &Asking,
+    context: &CliContext,
     from: String,
     to: String,
     is_preview: bool,
@@ -28,7 +28,7 @@ pub(crate) async fn copy(
     };
     review
         .save(
-            asking,
+            context,
             build!(PreviewRequest { copy_environment }),
             &summary,
         )
@@ -36,7 +36,7 @@ pub(crate) async fn copy(
 }
 
 pub(crate) async fn delete(
-    asking: &Asking,
+    context: &CliContext,
     environment: String,
     why: WriteArgs,
     yes: bool,
@@ -50,7 +50,7 @@ pub(crate) async fn delete(
     };
     review
         .save(
-            asking,
+            context,
             build!(PreviewRequest { delete_environment }),
             &summary,
         )

@@ -12,7 +12,7 @@ use crate::failure::{Exit, Failure};
 use crate::input::values::set_given;
 use crate::input::variants::{read_schema, read_variant};
 use crate::output::terminal::json_name;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
 #[group(required = true, args = ["description", "add_tag", "remove_tag", "variant", "remove_variant", "off_variant", "schema", "project", "owner", "remove_by"])]
@@ -138,12 +138,12 @@ pub struct EnvironmentFields {
 impl EnvironmentFields {
     pub(crate) async fn save(
         self,
-        asking: &Asking,
+        context: &CliContext,
         key: &str,
         review: &ReviewArgs,
     ) -> Result<(), Failure> {
         let object = ObjectName::new(Kind::Environment.as_str(), None, key);
-        let base = asking.get(&object).await?.value;
+        let base = context.get(&object).await?.value;
         let mut value = base.clone();
         let bound_ms = self
             .staleness_bound
@@ -157,7 +157,7 @@ impl EnvironmentFields {
         });
         set_given(&mut value, &given);
         review
-            .save(asking, draft(&object, base, value), "edit")
+            .save(context, draft(&object, base, value), "edit")
             .await
             .map_err(|failure| {
                 match failure.problem()["faults"][0]["pointer"] == "/staleness_bound_ms" {

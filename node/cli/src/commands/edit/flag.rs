@@ -18,7 +18,7 @@ use super::rule::read_percentages;
 use super::{PolicyArgs, ReviewArgs, draft, read_or_null};
 use crate::failure::{Exit, Failure};
 use crate::output::differ::print_diff;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::describe;
 use crate::remote::documents::document;
 
@@ -168,10 +168,10 @@ pub struct Between {
 }
 
 impl EditVerb {
-    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(crate) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         match self {
             Self::Edit { fields, flag } => flag
-                .save(asking, "edit", |one| fields.apply(one))
+                .save(context, "edit", |one| fields.apply(one))
                 .await
                 .map_err(|failure| fields.explained(failure)),
             Self::Rollout {
@@ -184,7 +184,7 @@ impl EditVerb {
                 let mut edit =
                     TargetingEdit::set_percentages(rule.as_deref(), read_percentages(&shares)?);
                 edit.bucket_by = bucket_by;
-                review.edit(asking, &policy, edit, "set percentages").await
+                review.edit(context, &policy, edit, "set percentages").await
             }
             Self::Target {
                 policy,
@@ -198,7 +198,7 @@ impl EditVerb {
                     None => TargetingEdit::remove_targets(ids),
                 };
                 review
-                    .edit(asking, &policy, edit, "change individual targets")
+                    .edit(context, &policy, edit, "change individual targets")
                     .await
             }
             Self::Require {
@@ -219,10 +219,10 @@ impl EditVerb {
                     }
                 };
                 review
-                    .edit(asking, &policy, edit, "change prerequisites")
+                    .edit(context, &policy, edit, "change prerequisites")
                     .await
             }
-            Self::Compare(between) => between.compare(asking).await,
+            Self::Compare(between) => between.compare(context).await,
             Self::Promote {
                 between,
                 keep_state,
@@ -238,8 +238,8 @@ impl EditVerb {
                 }));
                 let request = build!(PreviewRequest { promote });
                 let summary = format!("promote from {}", between.from);
-                match review.save(asking, request, &summary).await {
-                    Err(failure) => Err(between.with_remedy(asking, failure).await),
+                match review.save(context, request, &summary).await {
+                    Err(failure) => Err(between.with_remedy(context, failure).await),
                     saved => saved,
                 }
             }
@@ -251,7 +251,7 @@ impl EditVerb {
                 let summary = format!("duplicate {flag}");
                 let duplicate = Some(build!(DuplicateEdit { flag, to: new_key }));
                 review
-                    .save(asking, build!(PreviewRequest { duplicate }), &summary)
+                    .save(context, build!(PreviewRequest { duplicate }), &summary)
                     .await
             }
             Self::Archive { restore, flag } => {
@@ -263,7 +263,7 @@ impl EditVerb {
                     true => "restore from archive",
                     false => "archive",
                 };
-                flag.save(asking, summary, archive).await
+                flag.save(context, summary, archive).await
             }
             Self::Visibility {
                 flag,
@@ -278,7 +278,7 @@ impl EditVerb {
                     one.server_only = visibility == Visibility::ServerOnly;
                     Ok(())
                 };
-                flag.save(asking, "change visibility", hide).await
+                flag.save(context, "change visibility", hide).await
             }
         }
     }
@@ -287,14 +287,14 @@ impl EditVerb {
 impl Definition {
     async fn save(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         summary: &str,
         edit: impl Fn(&mut Flag) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let mut drafts = Vec::new();
         for key in BTreeSet::from_iter(&self.flags) {
             let place = ObjectName::new(Kind::Flag.as_str(), None, key);
-            let base = asking.get(&place).await?.value;
+            let base = context.get(&place).await?.value;
             let mut flag: Flag = document(&base)?;
             edit(&mut flag).map_err(|failure| match self.flags.len() {
                 1 => failure,
@@ -311,7 +311,7 @@ impl Definition {
                 drafts: Some(drafts)
             }),
         };
-        self.review.save(asking, request, summary).await
+        self.review.save(context, request, summary).await
     }
 }
 
@@ -327,7 +327,7 @@ fn forbidden_segment(failure: &Failure) -> Option<String> {
 
 impl Between {
     /// Adds what to do about a segment that stops a promotion.
-    async fn with_remedy(&self, asking: &Asking, failure: Failure) -> Failure {
+    async fn with_remedy(&self, context: &CliContext, failure: Failure) -> Failure {
         let Self { from, to, .. } = self;
         if failure.is(Code::SegmentDiffers) {
             return failure.hint("Use --segments keep or --segments overwrite.");
@@ -336,7 +336,7 @@ impl Between {
             return failure;
         };
         let segment = ObjectName::new(Kind::Segment.as_str(), Some(to), key);
-        let remedy = match asking.find(&segment).await {
+        let remedy = match context.find(&segment).await {
             Ok(None) => format!("{to} has no segment {key} yet. Ask its editors to copy it:"),
             _ => "Use --segments keep, or ask the segment's editors to copy it:".into(),
         };
@@ -345,33 +345,33 @@ impl Between {
         failure.hint(remedy).hint(copy)
     }
 
-    async fn compare(self, asking: &Asking) -> Result<(), Failure> {
+    async fn compare(self, context: &CliContext) -> Result<(), Failure> {
         let Self { flag, from, to } = self;
-        asking
+        context
             .get(&ObjectName::new(Kind::Flag.as_str(), None, &flag))
             .await?;
         let request = build!(DescribeRequest {
             flags: vec![flag.clone()],
             compare_with: Some(to.clone())
         });
-        let described = describe::request(asking, &from, &request).await?.pop();
+        let described = describe::request(context, &from, &request).await?.pop();
         let diffs = described.unwrap_or_default().differences;
-        if asking.terminal.is_table() {
+        if context.terminal.is_table() {
             if !diffs.iter().any(|diff| has_changes(&diff.lines)) {
-                return asking.terminal.line("no differences");
+                return context.terminal.line("no differences");
             }
             return diffs.iter().try_for_each(|diff| {
                 let name = format!("{} {}", diff.object.kind, diff.object.key);
                 let title = format!("{name}: - only in {to}, + only in {from}");
-                print_diff(&asking.terminal, &title, &diff.lines)
+                print_diff(&context.terminal, &title, &diff.lines)
             });
         }
         let others = diffs.iter().skip(1);
         let (segments, variants): (Vec<_>, Vec<_>) =
             others.partition(|one| one.object.kind == "segment");
-        asking.terminal.value(&json!({
-            "from": read_or_null(asking, &ObjectName::policy(&from, &flag)).await?,
-            "to": read_or_null(asking, &ObjectName::policy(&to, &flag)).await?,
+        context.terminal.value(&json!({
+            "from": read_or_null(context, &ObjectName::policy(&from, &flag)).await?,
+            "to": read_or_null(context, &ObjectName::policy(&to, &flag)).await?,
             "lines": diffs.first().map(|policy| &policy.lines),
             "segments": segments,
             "variant_flag": variants.first(),

@@ -16,7 +16,7 @@ use super::{PolicyArgs, ReviewArgs, read_or_null};
 use crate::failure::Failure;
 use crate::input::values::{percent, split};
 use crate::output::terminal::shown;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::describe;
 use crate::remote::documents::document;
 
@@ -141,13 +141,13 @@ pub struct RulesOwner {
 impl RulesOwner {
     async fn edit(
         self,
-        asking: &Asking,
+        context: &CliContext,
         review: &ReviewArgs,
         edit: TargetingEdit,
         summary: &str,
     ) -> Result<(), Failure> {
         if !self.segment {
-            return review.edit(asking, &self.policy, edit, summary).await;
+            return review.edit(context, &self.policy, edit, summary).await;
         }
         let segment_rule = Some(build!(SegmentRuleEdit {
             environment: self.policy.scope.env,
@@ -155,16 +155,18 @@ impl RulesOwner {
             edit
         }));
         review
-            .save(asking, build!(PreviewRequest { segment_rule }), summary)
+            .save(context, build!(PreviewRequest { segment_rule }), summary)
             .await
     }
 }
 
 impl RuleCommand {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let (target, edit, summary) = match self {
-            Self::List(owner) if owner.segment => return list_segment(asking, &owner.policy).await,
-            Self::List(owner) => return list(asking, &owner.policy).await,
+            Self::List(owner) if owner.segment => {
+                return list_segment(context, &owner.policy).await;
+            }
+            Self::List(owner) => return list(context, &owner.policy).await,
             Self::Add {
                 owner,
                 rule,
@@ -173,7 +175,7 @@ impl RuleCommand {
             } => {
                 let mut edit = rule.fill(TargetingEdit::add_rule([]))?;
                 edit.position = position;
-                return owner.edit(asking, &review, edit, "add a rule").await;
+                return owner.edit(context, &review, edit, "add a rule").await;
             }
             Self::Copy {
                 policy,
@@ -183,7 +185,7 @@ impl RuleCommand {
             } => {
                 let edit = TargetingEdit::copy_rule(&from, &rule);
                 return review
-                    .edit(asking, &policy, edit, &format!("copy a rule from {from}"))
+                    .edit(context, &policy, edit, &format!("copy a rule from {from}"))
                     .await;
             }
             Self::Edit {
@@ -216,15 +218,15 @@ impl RuleCommand {
         };
         target
             .owner
-            .edit(asking, &target.review, edit, summary)
+            .edit(context, &target.review, edit, summary)
             .await
     }
 }
 
-async fn list_segment(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
+async fn list_segment(context: &CliContext, args: &PolicyArgs) -> Result<(), Failure> {
+    let terminal = &context.terminal;
     let name = ObjectName::new(Kind::Segment.as_str(), Some(&args.scope.env), &args.flag);
-    let Segment { rules, .. } = document(&asking.get(&name).await?.value)?;
+    let Segment { rules, .. } = document(&context.get(&name).await?.value)?;
     if !terminal.is_table() {
         return terminal.value(&json!({"items": rules}));
     }
@@ -237,14 +239,14 @@ async fn list_segment(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure>
     terminal.line(terminal.table(&["#", "WHEN", "INCLUDES"], rows))
 }
 
-async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
-    let flag = describe::rules(asking, &args.scope.env, &args.flag).await?;
+async fn list(context: &CliContext, args: &PolicyArgs) -> Result<(), Failure> {
+    let terminal = &context.terminal;
+    let flag = describe::rules(context, &args.scope.env, &args.flag).await?;
     let name = ObjectName::new(Kind::Flag.as_str(), None, &args.flag);
-    let definition: Flag = document(&asking.get(&name).await?.value)?;
+    let definition: Flag = document(&context.get(&name).await?.value)?;
     if !terminal.is_table() {
         let name = ObjectName::policy(&args.scope.env, &args.flag);
-        let Policy { rules, default, .. } = match read_or_null(asking, &name).await? {
+        let Policy { rules, default, .. } = match read_or_null(context, &name).await? {
             Value::Null => Policy::serving(definition.on_variant(), false),
             stored => document(&stored)?,
         };
@@ -303,7 +305,7 @@ pub(super) fn read_percentages(shares: &[String]) -> Result<BTreeMap<String, f64
 
 /// Reads the `--when` options of another command, as clauses in JSON.
 pub(crate) fn read_conditions(
-    asking: &Asking,
+    context: &CliContext,
     texts: &[String],
 ) -> Result<Vec<serde_json::Value>, Failure> {
     let read = |text: &String| {
@@ -311,7 +313,7 @@ pub(crate) fn read_conditions(
         let note = values::fill(&mut clause, &values)
             .map_err(|why| Failure::usage(format!("--when {text:?}: {why}")))?;
         if let Some(note) = note {
-            asking
+            context
                 .terminal
                 .note(crate::output::terminal::shown(&format!(
                     "note: {}",

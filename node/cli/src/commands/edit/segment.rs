@@ -15,7 +15,7 @@ use super::ReviewArgs;
 use crate::commands::lists::Listing;
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Debug, Subcommand)]
 pub enum SegmentVerb {
@@ -58,12 +58,12 @@ pub struct Members {
 }
 
 impl SegmentVerb {
-    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(crate) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let (action, args) = match self {
             Self::Add(members) => ("add", members),
             Self::Remove(members) => ("remove", members),
             Self::Exclude(members) => ("exclude", members),
-            Self::Usage(named) => return usage(asking, &named.scope.env, &named.segment).await,
+            Self::Usage(named) => return usage(context, &named.scope.env, &named.segment).await,
         };
         let mut notes = ids::damaged(&args.ids);
         let mut ids = args.ids;
@@ -80,7 +80,7 @@ impl SegmentVerb {
         let request = build!(PreviewRequest { members });
         let summary = format!("{action} subjects");
         args.review
-            .save_leaving(asking, request, &summary, &notes, &mut Default::default())
+            .save_leaving(context, request, &summary, &notes, &mut Default::default())
             .await
     }
 }
@@ -110,9 +110,9 @@ fn read_ids(
     })
 }
 
-async fn usage(asking: &Asking, environment: &str, segment: &str) -> Result<(), Failure> {
+async fn usage(context: &CliContext, environment: &str, segment: &str) -> Result<(), Failure> {
     let name = ObjectName::new(Kind::Segment.as_str(), Some(environment), segment);
-    asking.get(&name).await?;
+    context.get(&name).await?;
     let mut listing = Listing::default();
     for (kind, name) in [(Kind::Policy, "flag"), (Kind::Segment, "segment")] {
         let visit = |one: Object| {
@@ -124,7 +124,7 @@ async fn usage(asking: &Asking, environment: &str, segment: &str) -> Result<(), 
                 listing.rows.push(vec![name.into(), one.key.into()]);
             }
         };
-        asking.each(kind, Some(environment), visit).await?;
+        context.each(kind, Some(environment), visit).await?;
     }
-    listing.print(asking, ["KIND", "KEY"])
+    listing.print(context, ["KIND", "KEY"])
 }

@@ -9,7 +9,7 @@ use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::past_time;
 use crate::output::terminal::shown;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
 pub struct UndoCommand {
@@ -55,7 +55,7 @@ pub(super) struct Remaining {
 }
 
 impl UndoCommand {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let Some(since) = self.since else {
             let version = self.version.unwrap_or_default();
             let undo = build!(UndoEdit {
@@ -67,7 +67,7 @@ impl UndoCommand {
             let request = build!(PreviewRequest { undo: Some(undo) });
             let saved = self
                 .review
-                .save(asking, request, &format!("undo version {version}"))
+                .save(context, request, &format!("undo version {version}"))
                 .await;
             return saved.map_err(
                 |failure| match failure.is(Code::KillSwitch) && !self.force {
@@ -100,7 +100,7 @@ impl UndoCommand {
         let mut remaining = Remaining::default();
         let saved = self
             .review
-            .save_leaving(asking, request, &summary, &[], &mut remaining)
+            .save_leaving(context, request, &summary, &[], &mut remaining)
             .await;
         let saved = match saved {
             Err(failure) if failure.is(Code::NotRetained) => {
@@ -113,16 +113,16 @@ impl UndoCommand {
         if remaining.commands.is_empty() {
             return saved;
         }
-        asking
+        context
             .terminal
             .note("Some changes remain. To undo them too, run:");
         for command in remaining.commands {
-            asking.terminal.note(format!("  {}", shown(&command)));
+            context.terminal.note(format!("  {}", shown(&command)));
         }
         match self.all {
             true => Err(Failure::silent(Exit::CheckFailed)),
             false => {
-                asking.terminal.note(
+                context.terminal.note(
                     "With --all, the undo also covers value edits, archiving and new rollouts.",
                 );
                 saved
@@ -133,14 +133,14 @@ impl UndoCommand {
 
 /// Cancels the rollouts that must end before the change set of a preview is posted.
 pub(super) async fn cancel_rollouts(
-    asking: &Asking,
+    context: &CliContext,
     preview: &Preview,
     why: &WriteArgs,
 ) -> Result<(), Failure> {
     for key in preview.cancels.iter().flatten() {
         let cancel = ops::CancelPending::new(key).reason(why.reason.as_deref());
-        let version = asking.call(cancel).await?.version;
-        asking
+        let version = context.call(cancel).await?.version;
+        context
             .terminal
             .note(shown(&format!("cancelled {key} at version {version}")));
     }

@@ -12,7 +12,7 @@ use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
 use crate::output::replacement::Replacement;
 use crate::output::terminal::{counted, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
 #[command(
@@ -43,18 +43,18 @@ struct Written {
 }
 
 impl Export {
-    pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(&self, context: &CliContext) -> Result<(), Failure> {
         let written = match self.file.as_ref().filter(|file| *file != Path::new("-")) {
-            None => self.write(asking, io::stdout()).await?,
-            Some(file) => self.write_file(asking, file).await?,
+            None => self.write(context, io::stdout()).await?,
+            Some(file) => self.write_file(context, file).await?,
         };
-        asking.terminal.note(format!(
+        context.terminal.note(format!(
             "exported {}; to continue: --after {}",
             counted(written.count, "event"),
             shown(&written.next)
         ));
         for loss in &written.losses {
-            asking.terminal.note(format!("warning: {}", shown(loss)));
+            context.terminal.note(format!("warning: {}", shown(loss)));
         }
         if written.has_gap {
             let problem = "the export has a gap: unread events were evicted";
@@ -69,23 +69,23 @@ impl Export {
         Ok(())
     }
 
-    async fn write_file(&self, asking: &Asking, file: &Path) -> Result<Written, Failure> {
+    async fn write_file(&self, context: &CliContext, file: &Path) -> Result<Written, Failure> {
         let unwritable = |why| Failure::usage(format!("cannot write {}: {why}", file.display()));
         if file.exists() && !file.is_file() {
             let device = std::fs::File::create(file).map_err(unwritable)?;
-            return self.write(asking, device).await;
+            return self.write(context, device).await;
         }
         // A failed export must not replace an earlier one.
         let partial = file.with_added_extension("partial");
         let new = Replacement::new(file, &partial).map_err(unwritable)?;
-        let written = self.write(asking, new.file().try_clone()?).await?;
+        let written = self.write(context, new.file().try_clone()?).await?;
         new.commit()?;
         Ok(written)
     }
 
     async fn write(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         out: impl Write + IsTerminal,
     ) -> Result<Written, Failure> {
         let ending = self.file.as_ref().and_then(|file| file.extension());
@@ -97,7 +97,7 @@ impl Export {
         let mut written = Written::default();
         loop {
             let list = ops::ListEvents::new(&self.env.env).after(after.as_deref());
-            let page = asking.call(list).await?.into_inner();
+            let page = context.call(list).await?.into_inner();
             writer.write(&page.items)?;
             written.count += page.items.len();
             written.has_gap |= page.gap;

@@ -33,7 +33,7 @@ use crate::failure::{Exit, Failure};
 use crate::input::source::Source;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::counted;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
 #[command(after_help = "Fields or columns:
@@ -70,8 +70,8 @@ pub struct Import {
 type Numbered = (u64, Result<Event, String>);
 
 impl Import {
-    pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
-        let report = Report::new(asking.terminal, self.all_rejections);
+    pub(super) async fn run(&self, context: &CliContext) -> Result<(), Failure> {
+        let report = Report::new(context.terminal, self.all_rejections);
         let source = Source::open(&self.file).map_err(|why| self.unreadable(why))?;
         let is_empty = is_blank(&source).map_err(|why| self.unreadable(why))?;
         let mut reader =
@@ -80,17 +80,19 @@ impl Import {
         let printer = self
             .dry_run
             .then(|| EventWriter::new(io::stdout(), FileFormat::Ndjson, is_terminal));
-        let mut upload = Upload::new(asking, &self.env.env, &report, printer.transpose()?);
+        let mut upload = Upload::new(context, &self.env.env, &report, printer.transpose()?);
         // An empty batch finds a wrong environment or token before a large file is read.
         upload.send().await?;
         let advance = match &self.complete_until {
-            Some(text) => Some(Advance::prepare(asking, &self.env.env, text, &self.options).await?),
+            Some(text) => {
+                Some(Advance::prepare(context, &self.env.env, text, &self.options).await?)
+            }
             None => None,
         };
         let exposed = reader.check().map_err(|why| self.unreadable(why))?;
         let names = upload.needing_values(&reader.without_value).await?;
         reader.require_values(names).map_err(Failure::usage)?;
-        exposed.check(asking, &self.env.env, &report).await;
+        exposed.check(context, &self.env.env, &report).await;
         if is_empty {
             report.note("warning: the file is empty; check the export that wrote it");
         }
@@ -103,17 +105,17 @@ impl Import {
         if self.dry_run {
             let events = counted(accepted as usize, "event");
             report.note(&format!("dry run: {events} to send, {rejected} rejected"));
-        } else if asking.terminal.is_table() {
-            asking.terminal.line(format!(
+        } else if context.terminal.is_table() {
+            context.terminal.line(format!(
                 "{accepted} accepted, {duplicate} already recorded, {rejected} rejected"
             ))?;
         } else {
             let counts =
                 json!({"accepted": accepted, "duplicate": duplicate, "rejected": rejected});
-            asking.terminal.value(&counts)?;
+            context.terminal.value(&counts)?;
         }
         if !self.dry_run {
-            experiments::check_final(asking, &self.env.env, &upload.spans, &report).await;
+            experiments::check_final(context, &self.env.env, &upload.spans, &report).await;
         }
         let skip = |why| {
             report.note(&format!(

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{seconds, set_given};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// The leader may store the first target at the same moment.
 const RETRIES_MAX: usize = 3;
@@ -39,7 +39,7 @@ These apply while the leader runs with pennon serve --autopilot."
 }
 
 impl AutopilotVerb {
-    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let Self::Set {
             voters,
             remove_after,
@@ -48,13 +48,13 @@ impl AutopilotVerb {
         let place = ObjectName::new(Kind::Autopilot.as_str(), None, AutopilotConfig::KEY);
         let mut retries = 0..RETRIES_MAX;
         loop {
-            let (mut value, precondition) = match asking.find(&place).await? {
+            let (mut value, precondition) = match context.find(&place).await? {
                 Some(found) => (found.value, Expected::At(found.version)),
                 None => (json!({}), Expected::Absent),
             };
             let given = json!({"voters": voters, "remove_after_seconds": remove_after});
             set_given(&mut value, &given);
-            match why.write(asking, &place, Some(&value), precondition).await {
+            match why.write(context, &place, Some(&value), precondition).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {}
                 answer => {
                     let option = |pointer: &str| match pointer {
@@ -63,7 +63,7 @@ impl AutopilotVerb {
                     };
                     let written = answer.map_err(|failure| failure.with_places(option))?;
                     let say = |(_, version)| format!("{value} as version {version}");
-                    return write::report(asking, "autopilot", &written, say);
+                    return write::report(context, "autopilot", &written, say);
                 }
             }
         }

@@ -18,7 +18,7 @@ use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{EnvArgs, future_time, percent, seconds};
 use crate::output::terminal::{brief, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::hints;
 
 #[derive(Debug, Subcommand)]
@@ -211,12 +211,12 @@ impl Target {
 
     async fn act(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         operation: impl WriteOperation<Response = Written> + Clone,
         why: &WriteArgs,
         done: &str,
     ) -> Result<(), Failure> {
-        let answer = write::send(asking, operation, why).await;
+        let answer = write::send(context, operation, why).await;
         let option = |pointer: &str| match pointer.strip_prefix('/')? {
             "metrics" => Some("--metric".into()),
             "variant" => Some("VARIANT".into()),
@@ -227,10 +227,10 @@ impl Target {
         };
         let written = answer.map_err(|failure| failure.with_places(option))?;
         let say = |(_, version)| format!("{} at version {version}", shown(done));
-        write::report(asking, &self.key, &written, say)?;
-        if asking.terminal.is_table() {
+        write::report(context, &self.key, &written, say)?;
+        if context.terminal.is_table() {
             let command = shown(&hints::command(&self.place(), "results"));
-            asking
+            context
                 .terminal
                 .note(format!("To see the results:  {command}"));
         }
@@ -239,10 +239,10 @@ impl Target {
 }
 
 impl ExperimentVerb {
-    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         match self {
             Self::Start(start) => {
-                let when = read_conditions(asking, &start.when)?;
+                let when = read_conditions(context, &start.when)?;
                 let late_seconds = start
                     .late
                     .map(|late| late.as_secs().try_into().unwrap_or(u32::MAX));
@@ -274,11 +274,11 @@ impl ExperimentVerb {
                     .why
                     .with_review(Review::Ask { yes: start.yes })
                     .with_live(start.live);
-                let started = target.act(asking, operation, &why, "started").await;
+                let started = target.act(context, operation, &why, "started").await;
                 if started
                     .as_ref()
                     .is_err_and(|one| one.exit() == Exit::Conflict)
-                    && let Ok(Some(taken)) = asking.find(&target.place()).await
+                    && let Ok(Some(taken)) = context.find(&target.place()).await
                 {
                     let (key, flag) = (&target.key, brief(&taken.value["flag"]));
                     let text =
@@ -299,7 +299,7 @@ impl ExperimentVerb {
                     .why
                     .with_review(Review::Ask { yes: edit.yes })
                     .with_live(edit.live);
-                edit.target.act(asking, operation, &why, "edited").await
+                edit.target.act(context, operation, &why, "edited").await
             }
             Self::Stop(ending) => {
                 let target = &ending.target;
@@ -307,7 +307,7 @@ impl ExperimentVerb {
                     .backend(ending.backend.backend.as_deref())
                     .late(ending.late);
                 target
-                    .act(asking, stop, &ending.why.with_live(ending.live), "stopped")
+                    .act(context, stop, &ending.why.with_live(ending.live), "stopped")
                     .await
             }
             Self::Ship {
@@ -322,7 +322,7 @@ impl ExperimentVerb {
                     .late(ending.late);
                 target
                     .act(
-                        asking,
+                        context,
                         ship,
                         &ending
                             .why
@@ -332,7 +332,7 @@ impl ExperimentVerb {
                     )
                     .await
             }
-            Self::Results(results) => results.run(asking).await,
+            Self::Results(results) => results.run(context).await,
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::variants::{read_schema, read_variant};
 use crate::output::terminal::shown;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 
 #[derive(Debug, Subcommand)]
 pub enum FlagVerb {
@@ -83,29 +83,29 @@ pub struct CreateCommand {
 }
 
 impl FlagVerb {
-    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         match self {
-            Self::Edit(verb) => verb.run(asking).await,
-            Self::Cleanup(command) => command.run(asking).await,
-            Self::Usage(command) => command.run(asking).await,
-            Self::Manifest(command) => command.run(asking).await,
-            Self::Create(command) => command.run(asking).await,
-            Self::Enable(command) => command.run(asking).await,
-            Self::Disable(command) => command.run(asking).await,
+            Self::Edit(verb) => verb.run(context).await,
+            Self::Cleanup(command) => command.run(context).await,
+            Self::Usage(command) => command.run(context).await,
+            Self::Manifest(command) => command.run(context).await,
+            Self::Create(command) => command.run(context).await,
+            Self::Enable(command) => command.run(context).await,
+            Self::Disable(command) => command.run(context).await,
         }
     }
 }
 
 impl CreateCommand {
-    async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+    async fn run(&self, context: &CliContext) -> Result<(), Failure> {
         let place = ObjectName::new(Kind::Flag.as_str(), None, &self.key);
         let value = self.value()?;
-        write::create(asking, &place, &value, &self.why).await?;
+        write::create(context, &place, &value, &self.why).await?;
         // The node has accepted it, so it parses.
         if let Ok(flag) = Flag::from_json(&value) {
             let off = words::off_value(&flag);
             let text = format!("note: while it is off, {} serves {off}", self.key);
-            asking.terminal.note(shown(&text));
+            context.terminal.note(shown(&text));
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::values::{seconds, set_given};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 #[derive(Debug, Subcommand)]
 pub enum MetricVerb {
@@ -91,22 +91,22 @@ pub struct CreateMetric {
 }
 
 impl MetricVerb {
-    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let name = |key: &str| ObjectName::new(Kind::Metric.as_str(), None, key);
         match self {
             Self::Create(options) => {
                 let mut value = json!({});
                 set_given(&mut value, &json!(options));
-                write::create(asking, &name(&options.key), &value, &options.why).await
+                write::create(context, &name(&options.key), &value, &options.why).await
             }
             Self::Edit { key, counted, why } => {
-                let mut metric = asking.get(&name(&key)).await?;
+                let mut metric = context.get(&name(&key)).await?;
                 if let Some(fields) = metric.value.as_object_mut() {
                     fields.retain(|field, _| field != "above" && field != "any_event");
                 }
                 set_given(&mut metric.value, &json!(counted));
                 write::put(
-                    asking,
+                    context,
                     &name(&key),
                     &metric.value,
                     Some(Expected::At(metric.version)),

@@ -10,7 +10,7 @@ use crate::commands::lists::who;
 use crate::commands::lists::{moment, status};
 use crate::failure::Failure;
 use crate::output::terminal::{Paint, cut, shown, some_of};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::describe;
 use crate::remote::documents::document;
 
@@ -18,13 +18,13 @@ const CHANGES_MAX: u32 = 5;
 const SUBJECTS_MAX: usize = 5;
 const VALUE_CHARS_MAX: usize = 60;
 
-pub(super) async fn run(asking: &Asking, environment: &str, key: &str) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
-    let definition = asking
+pub(super) async fn run(context: &CliContext, environment: &str, key: &str) -> Result<(), Failure> {
+    let terminal = &context.terminal;
+    let definition = context
         .get(&ObjectName::new(Kind::Flag.as_str(), None, key))
         .await?;
-    let described = describe::rules(asking, environment, key).await?;
-    let policy = asking.find(&ObjectName::policy(environment, key)).await?;
+    let described = describe::rules(context, environment, key).await?;
+    let policy = context.find(&ObjectName::policy(environment, key)).await?;
     if !terminal.is_table() {
         return terminal
             .value(&json!({"flag": definition, "policy": policy, "description": described}));
@@ -36,7 +36,7 @@ pub(super) async fn run(asking: &Asking, environment: &str, key: &str) -> Result
         .flag(key)
         .diff("lines")
         .values("small");
-    let recent = asking.admin.call_first(recent, CHANGES_MAX).await?;
+    let recent = context.admin.call_first(recent, CHANGES_MAX).await?;
     let changes = recent
         .items
         .iter()
@@ -89,7 +89,7 @@ pub(super) async fn run(asking: &Asking, environment: &str, key: &str) -> Result
             } else {
                 "Targeting, once it is enabled"
             },
-            targeting(asking, &described, &flag, policy.as_ref()).await,
+            targeting(context, &described, &flag, policy.as_ref()).await,
         ),
         (
             "Flags that depend on it",
@@ -136,14 +136,14 @@ fn facts(flag: &Flag) -> Vec<String> {
 
 /// In the order of evaluation.
 async fn targeting(
-    asking: &Asking,
+    context: &CliContext,
     described: &FlagDescription,
     flag: &Flag,
     policy: Option<&Policy>,
 ) -> Vec<String> {
     let mut lines = Vec::new();
     for needed in policy.iter().flat_map(|policy| &policy.prerequisites) {
-        let other = describe::definition(asking, needed.flag.as_str()).await;
+        let other = describe::definition(context, needed.flag.as_str()).await;
         let variants = needed
             .variants
             .iter()

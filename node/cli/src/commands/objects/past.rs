@@ -24,7 +24,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::differ::{self, print_lines};
 use crate::output::terminal::{Paint, shown};
 use crate::output::warnings;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 use crate::remote::hints;
 
 #[derive(Args, Clone, Debug)]
@@ -95,15 +95,15 @@ impl Side {
 
 impl DiffCommand {
     /// Shows what differs.
-    pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+    pub async fn run(&self, context: &CliContext, place: &ObjectName) -> Result<(), Failure> {
         let after = match self.to {
-            Some(version) => as_of(asking, place, version).await,
-            None => asking.get(place).await.map(Side::of),
+            Some(version) => as_of(context, place, version).await,
+            None => context.get(place).await.map(Side::of),
         };
         let (mut after, missing) = Side::or_missing(after)?;
         let mut before = match self.from {
-            Some(version) => Side::or_missing(as_of(asking, place, version).await)?.0,
-            None => match replaced(asking, place, self.to).await {
+            Some(version) => Side::or_missing(as_of(context, place, version).await)?.0,
+            None => match replaced(context, place, self.to).await {
                 Err(failure) if missing.is_some() && failure.exit() == Exit::NotFound => {
                     Side::default()
                 }
@@ -117,15 +117,15 @@ impl DiffCommand {
         }
         match missing {
             Some(failure) if before.value.is_none() => Err(failure),
-            _ => print(asking, place, &before, &after),
+            _ => print(context, place, &before, &after),
         }
     }
 }
 
 impl RevertCommand {
     /// Writes the object as it was.
-    pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
-        let then = as_of(asking, place, self.to).await;
+    pub async fn run(&self, context: &CliContext, place: &ObjectName) -> Result<(), Failure> {
+        let then = as_of(context, place, self.to).await;
         let then = then.map_err(|failure| match is_missing(&failure) {
             true => failure.hint(format!(
                 "The object did not exist at that version. To delete it:  {}",
@@ -135,9 +135,9 @@ impl RevertCommand {
         })?;
         let precondition = match self.if_version {
             Some(version) => Expected::At(version),
-            None => write::current(asking, place).await?,
+            None => write::current(context, place).await?,
         };
-        let Undone { value, kill_switch } = match undone_policy(asking, place, self.to).await? {
+        let Undone { value, kill_switch } = match undone_policy(context, place, self.to).await? {
             Some(undone) => undone,
             None => Undone {
                 value: then.value.unwrap_or_default(),
@@ -151,14 +151,14 @@ impl RevertCommand {
             .or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
         let put = match kill_switch {
-            None => write::put(asking, place, &value, Some(precondition), &why).await,
+            None => write::put(context, place, &value, Some(precondition), &why).await,
             Some(record) => {
                 let expected = match precondition {
                     Expected::At(version) => version,
                     _ => Version::ZERO,
                 };
                 let policy = Change::new(place.clone(), Some(value), Some(expected));
-                put_with_record(asking, [policy, record], &why).await
+                put_with_record(context, [policy, record], &why).await
             }
         };
         put.map_err(|failure| match failure.current_version() {
@@ -181,7 +181,7 @@ struct Undone {
 
 /// What the node brings back of a policy. `None` for another object, which is written as it was.
 async fn undone_policy(
-    asking: &Asking,
+    context: &CliContext,
     place: &ObjectName,
     version: Version,
 ) -> Result<Option<Undone>, Failure> {
@@ -195,13 +195,13 @@ async fn undone_policy(
         version: version.get()
     }));
     let request = build!(PreviewRequest { undo_to });
-    let preview = asking
+    let preview = context
         .question(ops::PreviewChanges::new(&request))
         .await?
         .into_inner();
-    if asking.terminal.is_table() {
+    if context.terminal.is_table() {
         warnings::report(
-            &asking.terminal,
+            &context.terminal,
             preview.warnings.iter().filter(|one| one.is(Code::Note)),
         );
     }
@@ -215,19 +215,19 @@ async fn undone_policy(
     }
     let value = match value {
         Some(value) => value,
-        None => asking.get(place).await?.value,
+        None => context.get(place).await?.value,
     };
     Ok(Some(Undone { value, kill_switch }))
 }
 
 /// Writes a policy and its record in one change set, and prints the result of a put of the policy.
 async fn put_with_record(
-    asking: &Asking,
+    context: &CliContext,
     changes: [Change; 2],
     why: &WriteArgs,
 ) -> Result<(), Failure> {
     let mut written = write::only_write(
-        write::post(asking, &json!(changes), why)
+        write::post(context, &json!(changes), why)
             .await?
             .into_inner(),
     );
@@ -236,9 +236,9 @@ async fn put_with_record(
         "{}: version {}, with its kill switch",
         written.key, written.version
     );
-    asking.terminal.result(&json!(written), shown(&text))?;
-    warnings::report_general(&asking.terminal, &written.warnings);
-    delivery::report(asking, written.delivery)
+    context.terminal.result(&json!(written), shown(&text))?;
+    warnings::report_general(&context.terminal, &written.warnings);
+    delivery::report(context, written.delivery)
 }
 
 /// Whether the node said that the object is not, or was not, there.
@@ -246,14 +246,18 @@ fn is_missing(failure: &Failure) -> bool {
     failure.refusal().r#type == "/problems/not-found"
 }
 
-async fn as_of(asking: &Asking, place: &ObjectName, version: Version) -> Result<Side, Failure> {
-    let object = asking.call(ops::GetObjectAt::new(place, version)).await?;
+async fn as_of(
+    context: &CliContext,
+    place: &ObjectName,
+    version: Version,
+) -> Result<Side, Failure> {
+    let object = context.call(ops::GetObjectAt::new(place, version)).await?;
     Ok(Side::of(object.into_inner()))
 }
 
 /// What the newest change up to a version replaced.
 async fn replaced(
-    asking: &Asking,
+    context: &CliContext,
     place: &ObjectName,
     to: Option<Version>,
 ) -> Result<Side, Failure> {
@@ -262,7 +266,7 @@ async fn replaced(
     let list = ops::ListHistory::new(place)
         .limit(1)
         .before(before.as_deref());
-    let page = asking.call(list).await?.into_inner();
+    let page = context.call(list).await?.into_inner();
     match page.items.into_iter().next() {
         Some(line) if line.before != Replaced::NotRetained => Ok(Side {
             version: line.previous_version,
@@ -278,9 +282,14 @@ async fn replaced(
     }
 }
 
-fn print(asking: &Asking, place: &ObjectName, before: &Side, after: &Side) -> Result<(), Failure> {
+fn print(
+    context: &CliContext,
+    place: &ObjectName,
+    before: &Side,
+    after: &Side,
+) -> Result<(), Failure> {
     let (old, new) = (before.value.as_ref(), after.value.as_ref());
-    let terminal = &asking.terminal;
+    let terminal = &context.terminal;
     if !terminal.is_table() {
         let mut body = json!({
             "key": place.key, "from": before.version, "to": after.version,

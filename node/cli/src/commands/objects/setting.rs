@@ -11,24 +11,24 @@ use super::heading;
 use crate::commands::lists::print_rows;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, Paint};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
-pub(super) async fn get(asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
-    let setting = asking
+pub(super) async fn get(context: &CliContext, place: &ObjectName) -> Result<(), Failure> {
+    let setting = context
         .call(ops::GetEffectiveSetting::new(&place.key))
         .await?;
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(&setting.json());
+    if !context.terminal.is_table() {
+        return context.terminal.value(&setting.json());
     }
 
     match &setting.stored {
         None => {
-            let name = asking.terminal.paint(&place.key, Paint::Bold);
-            asking
+            let name = context.terminal.paint(&place.key, Paint::Bold);
+            context
                 .terminal
                 .line(format!("{name}  not set: using defaults"))?;
         }
-        Some(stored) => heading(asking, stored)?,
+        Some(stored) => heading(context, stored)?,
     }
     let meaning = |name: &str| match place.key == Setting::Limits.as_str() {
         true => about(Limits::DEFAULT.list(), name),
@@ -36,7 +36,7 @@ pub(super) async fn get(asking: &Asking, place: &ObjectName) -> Result<(), Failu
     };
     let fields = setting.effective.iter();
     print_rows(
-        asking,
+        context,
         &["NAME", "EFFECTIVE", "DEFAULT", "MAXIMUM", "DESCRIPTION"],
         fields.map(|(name, value)| {
             let default = setting.default.get(name).unwrap_or(&Value::Null);

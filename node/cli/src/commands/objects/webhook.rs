@@ -18,7 +18,7 @@ use crate::commands::write::{DryRunArgs, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{counted, shown};
 use crate::output::warnings;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 
 #[derive(Debug, Subcommand)]
 pub enum WebhookVerb {
@@ -93,7 +93,7 @@ pub struct Named {
 }
 
 impl WebhookVerb {
-    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         match self {
             Self::Create {
                 key,
@@ -111,20 +111,20 @@ impl WebhookVerb {
                     events,
                     environments: env
                 }));
-                put_with_new_secret(asking, &key, value, Expected::Absent, &why).await
+                put_with_new_secret(context, &key, value, Expected::Absent, &why).await
             }
-            Self::Status(Named { key }) => status(asking, &key).await,
-            Self::Test(Named { key }) => test(asking, &key).await,
-            Self::Deliveries(Named { key }) => deliveries(asking, &key).await,
+            Self::Status(Named { key }) => status(context, &key).await,
+            Self::Test(Named { key }) => test(context, &key).await,
+            Self::Deliveries(Named { key }) => deliveries(context, &key).await,
             Self::Redeliver { key, id, dry } => {
                 let redeliver = ops::RedeliverWebhook::new(&key).id(id.as_deref());
-                change_queue(asking, dry, redeliver, "queued").await?;
-                if asking
+                change_queue(context, dry, redeliver, "queued").await?;
+                if context
                     .call(ops::GetWebhookStatus::new(&key))
                     .await?
                     .disabled
                 {
-                    asking.terminal.note(format!(
+                    context.terminal.note(format!(
                         "warning: nothing is sent until you run: pennon webhook enable {key}"
                     ));
                 }
@@ -132,14 +132,14 @@ impl WebhookVerb {
             }
             Self::Discard { key, id, dry } => {
                 let discard = ops::DiscardWebhookEvents::new(&key).id(id.as_deref());
-                change_queue(asking, dry, discard, "discarded").await
+                change_queue(context, dry, discard, "discarded").await
             }
             Self::Enable { key, dry } => {
                 let enable = ops::EnableWebhook::new(&key);
-                change_queue(asking, dry, enable, "enabled; sending").await
+                change_queue(context, dry, enable, "enabled; sending").await
             }
             Self::RotateSecret { key, overlap, why } => {
-                rotate_secret(asking, &key, overlap, &why).await
+                rotate_secret(context, &key, overlap, &why).await
             }
         }
     }
@@ -150,7 +150,7 @@ fn name(key: &str) -> ObjectName {
 }
 
 async fn put_with_new_secret(
-    asking: &Asking,
+    context: &CliContext,
     key: &str,
     mut value: Value,
     precondition: Expected,
@@ -160,28 +160,28 @@ async fn put_with_new_secret(
     let secret = format!("whsec_{}", BASE64_STANDARD.encode(bytes));
     value["secret"] = secret.as_str().into();
     let written = why
-        .write(asking, &name(key), Some(&value), precondition)
+        .write(context, &name(key), Some(&value), precondition)
         .await?;
-    warnings::report(&asking.terminal, &written.warnings);
-    if asking.terminal.is_table() {
-        return asking.terminal.line(secret);
+    warnings::report(&context.terminal, &written.warnings);
+    if context.terminal.is_table() {
+        return context.terminal.line(secret);
     }
     let mut body = written.json();
     body["secret"] = secret.into();
-    asking.terminal.value(&body)
+    context.terminal.value(&body)
 }
 
 async fn rotate_secret(
-    asking: &Asking,
+    context: &CliContext,
     key: &str,
     overlap: Duration,
     why: &WriteArgs,
 ) -> Result<(), Failure> {
-    let object = asking.get(&name(key)).await?;
+    let object = context.get(&name(key)).await?;
     let webhook: Webhook = decode(&object.value)?;
     let now_ms = now_ms();
     if !overlap.is_zero() && webhook.previous_secret_until_ms > Some(now_ms) {
-        asking
+        context
             .terminal
             .note("the secret from before the last rotation stops signing now");
     }
@@ -195,11 +195,11 @@ async fn rotate_secret(
         fields.shift_remove("previous_secret_until_ms");
     }
     let precondition = Expected::At(object.version);
-    put_with_new_secret(asking, key, value, precondition, why).await
+    put_with_new_secret(context, key, value, precondition, why).await
 }
 
-async fn status(asking: &Asking, key: &str) -> Result<(), Failure> {
-    let status = asking.call(ops::GetWebhookStatus::new(key)).await?;
+async fn status(context: &CliContext, key: &str) -> Result<(), Failure> {
+    let status = context.call(ops::GetWebhookStatus::new(key)).await?;
     let mut text = format!(
         "delivered up to version {} of {}",
         status.delivered_version, status.version
@@ -207,14 +207,14 @@ async fn status(asking: &Asking, key: &str) -> Result<(), Failure> {
     for problem in pennon_editing::findings::webhook_problems(key, &status) {
         text += &format!("; {}", problem.text);
     }
-    asking.print(&status, shown(&text))
+    context.print(&status, shown(&text))
 }
 
-async fn test(asking: &Asking, key: &str) -> Result<(), Failure> {
-    let response = asking.call(ops::TestWebhook::new(key)).await?;
+async fn test(context: &CliContext, key: &str) -> Result<(), Failure> {
+    let response = context.call(ops::TestWebhook::new(key)).await?;
     let WebhookTest { node, error, .. } = &*response;
     match error {
-        None => asking.print(&response, shown(&format!("{node} delivered a test event"))),
+        None => context.print(&response, shown(&format!("{node} delivered a test event"))),
         Some(why) => Err(Failure::new(
             Exit::CheckFailed,
             format!("{node} could not deliver a test event: {why}"),
@@ -222,11 +222,11 @@ async fn test(asking: &Asking, key: &str) -> Result<(), Failure> {
     }
 }
 
-async fn deliveries(asking: &Asking, key: &str) -> Result<(), Failure> {
-    let response = asking.call(ops::ListWebhookDeliveries::new(key)).await?;
+async fn deliveries(context: &CliContext, key: &str) -> Result<(), Failure> {
+    let response = context.call(ops::ListWebhookDeliveries::new(key)).await?;
     let items = response.items.clone();
     if items.is_empty() {
-        return asking.print(&response, "no undelivered events".into());
+        return context.print(&response, "no undelivered events".into());
     }
     let rows = items.into_iter().map(|item| {
         vec![
@@ -238,16 +238,16 @@ async fn deliveries(asking: &Asking, key: &str) -> Result<(), Failure> {
         ]
     });
     let header = ["ID", "EVENT", "STATE", "ATTEMPTS", "ERROR"];
-    asking.print(&response, asking.terminal.table(&header, rows))
+    context.print(&response, context.terminal.table(&header, rows))
 }
 
 async fn change_queue(
-    asking: &Asking,
+    context: &CliContext,
     dry: DryRunArgs,
     operation: impl Operation<Response = WebhookQueueChanged>,
     done: &str,
 ) -> Result<(), Failure> {
-    let changed = dry.call(asking, operation).await?;
+    let changed = dry.call(context, operation).await?;
     let events = counted(changed.events as usize, "event");
-    asking.print(&changed, format!("{done} {events}"))
+    context.print(&changed, format!("{done} {events}"))
 }

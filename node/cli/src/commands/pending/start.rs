@@ -11,7 +11,7 @@ use crate::commands::write::WriteArgs;
 use crate::commands::write::consent::Review;
 use crate::failure::Failure;
 use crate::input::values::{finite, percent, seconds};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::describe::variant_name;
 
 #[derive(Args, Debug)]
@@ -220,7 +220,7 @@ impl StartArgs {
         Ok(ramp)
     }
 
-    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let PolicyArgs { flag, scope } = &self.target;
 
         let option = |pointer: &str| match pointer.rsplit('/').next()? {
@@ -235,7 +235,7 @@ impl StartArgs {
         };
         let mut ramp = self.ramp()?;
         if let Some(text) = &self.variant {
-            ramp.variant = variant_name(asking, flag, text).await;
+            ramp.variant = variant_name(context, flag, text).await;
         }
         self.why.refuse_settled()?;
         let start = ops::StartRollout::new(&scope.env, flag, &json!(ramp));
@@ -243,10 +243,10 @@ impl StartArgs {
             .why
             .with_review(Review::Ask { yes: self.yes })
             .with_live(self.live)
-            .send(asking, start)
+            .send(context, start)
             .await;
         let started = started.map_err(|failure| failure.with_places(option))?;
-        report(asking, &started.json(), &started).await
+        report(context, &started.json(), &started).await
     }
 }
 

@@ -22,7 +22,7 @@ use crate::commands::{delivery, pending};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{SHOWN_MAX, result_field, shown, some_of};
 use crate::output::warnings;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use pennon_editing::compact::Compact;
 
 /// How a plan is written.
@@ -44,7 +44,7 @@ struct Disables {
 }
 
 pub(super) async fn write(
-    asking: &Asking,
+    context: &CliContext,
     plan: &mut Plan,
     options: &Options,
 ) -> Result<(), Failure> {
@@ -66,12 +66,12 @@ pub(super) async fn write(
             names(switches.keys())
         )
     });
-    match write_all(asking, plan, options, &mut disables).await {
+    match write_all(context, plan, options, &mut disables).await {
         Ok(()) => {
             if let Some(waiting) = waiting
                 && why.request_approval
             {
-                asking.terminal.note(waiting);
+                context.terminal.note(waiting);
             }
             Ok(())
         }
@@ -116,7 +116,7 @@ fn check_atomic(plan: &Plan, sets: &ChangeSets<'_>) -> Result<(), Failure> {
 }
 
 async fn write_all(
-    asking: &Asking,
+    context: &CliContext,
     plan: &mut Plan,
     options: &Options,
     disables: &mut Disables,
@@ -132,7 +132,7 @@ async fn write_all(
     if atomic {
         check_atomic(plan, &sets)?;
     }
-    sets.announce(asking);
+    sets.announce(context);
     // The log of a gated job has the review, unless a disable would wait for it.
     let shows_review = live.is_gate() && (disables.are_held_back || switches(plan).is_empty());
     // The gate of a real run comes later, after the disables that must not wait for it.
@@ -144,13 +144,13 @@ async fn write_all(
     let question = Question::Own("Apply?", "use --yes to apply or --dry-run to preview");
     let question = question.unless(yes || plan.is_empty());
     let agreed = sets
-        .consent(asking, &early, question, yes && !shows_review)
+        .consent(context, &early, question, yes && !shows_review)
         .await;
     agreed.map_err(|failure| plan.explained(failure))?;
     if why.is_dry_run() {
-        replace_requests(asking, plan, why, true).await?;
+        replace_requests(context, plan, why, true).await?;
         if !plan.is_empty() {
-            asking.terminal.note(DRY_RUN);
+            context.terminal.note(DRY_RUN);
         }
         return Ok(());
     }
@@ -163,12 +163,12 @@ async fn write_all(
         } else {
             "approval"
         };
-        posted = switch_off(asking, plan, why, awaited, disables).await?;
+        posted = switch_off(context, plan, why, awaited, disables).await?;
     }
     let why = &match live.is_gate() {
         true => plan
             .change_sets()
-            .gate(asking, &why.with_live(live.clone()))
+            .gate(context, &why.with_live(live.clone()))
             .await
             .map_err(|failure| plan.explained(failure))?,
         false => why.clone(),
@@ -178,27 +178,27 @@ async fn write_all(
     // A refusal must leave the earlier requests, so they are cancelled only once the gate has passed. (S3)
     let cancels_first = why.is_deferred() && !judges_request;
     let existing = match why.is_deferred() {
-        true => replace_requests(asking, plan, why, cancels_first).await?,
+        true => replace_requests(context, plan, why, cancels_first).await?,
         false => None,
     };
     let is_new = existing.is_none();
     if existing.is_some() {
         posted = existing;
     } else if !plan.is_empty() {
-        posted = Some(post(asking, plan, why, disables).await?);
+        posted = Some(post(context, plan, why, disables).await?);
     }
     // Nothing waits any longer, whatever fails from here on.
     disables.written = None;
 
     if judges_request && let Some(request) = posted.as_ref().and_then(|one| one.pending.as_ref()) {
-        judge_request(asking, live, &request.pending, is_new).await?;
+        judge_request(context, live, &request.pending, is_new).await?;
     }
     if !cancels_first {
-        replace_requests(asking, plan, why, true).await?;
+        replace_requests(context, plan, why, true).await?;
     }
-    seed(asking, plan).await?;
+    seed(context, plan).await?;
     match posted.filter(|_| !is_empty) {
-        Some(posted) => report(asking, plan, posted).await,
+        Some(posted) => report(context, plan, posted).await,
         None => Ok(()),
     }
 }
@@ -211,22 +211,22 @@ fn lacks_live_counts() -> bool {
 
 /// Where approval is required, an editor gets live counts only for a stored request. So the gate runs again on that.
 async fn judge_request(
-    asking: &Asking,
+    context: &CliContext,
     live: &LiveArgs,
     key: &str,
     is_new: bool,
 ) -> Result<(), Failure> {
-    asking
+    context
         .terminal
         .note(shown(&format!("the gate now judges request {key}")));
-    match live.of_pending(asking, key, false).await {
+    match live.of_pending(context, key, false).await {
         Ok(()) => Ok(()),
         Err(failure) if failure.exit() == Exit::CheckFailed && !is_new => Err(failure.hint(
             format!("Request {key} is from an earlier run, and stays pending."),
         )),
         Err(failure) if failure.exit() == Exit::CheckFailed => {
             let cancel = ops::CancelPending::new(key).reason("it does not pass --max-moved");
-            asking.call(cancel).await?;
+            context.call(cancel).await?;
             Err(failure.hint(format!("Request {key} is cancelled.")))
         }
         Err(failure) => Err(failure.hint(format!(
@@ -236,28 +236,28 @@ async fn judge_request(
 }
 
 /// Records the files that change no object.
-async fn seed(asking: &Asking, plan: &mut Plan) -> Result<(), Failure> {
+async fn seed(context: &CliContext, plan: &mut Plan) -> Result<(), Failure> {
     for one in &plan.differences {
         plan.records.remove(&one.object);
     }
-    let seeded = records::seed(asking, &plan.records).await;
+    let seeded = records::seed(context, &plan.records).await;
     seeded.map_err(|failure| {
         failure.hint("Any changes were written, but some files are not recorded. Run it again.")
     })
 }
 
 async fn post(
-    asking: &Asking,
+    context: &CliContext,
     plan: &mut Plan,
     why: &WriteArgs,
     disables: &mut Disables,
 ) -> Result<Posted, Failure> {
-    let failure = match plan.change_sets().post(asking, why, false).await {
+    let failure = match plan.change_sets().post(context, why, false).await {
         Ok(posted) => return Ok(posted),
         Err(failure) => plan.explained(failure),
     };
     if failure.is(Code::ApprovalRequired)
-        && switch_off(asking, plan, why, "approval", disables)
+        && switch_off(context, plan, why, "approval", disables)
             .await?
             .is_some()
     {
@@ -292,7 +292,7 @@ fn switches(plan: &Plan) -> BTreeMap<ObjectId, (u64, Compact)> {
 
 /// Commits the edits from on to off, which need no approval, and names what still waits.
 async fn switch_off(
-    asking: &Asking,
+    context: &CliContext,
     plan: &mut Plan,
     why: &WriteArgs,
     awaited: &str,
@@ -318,7 +318,7 @@ async fn switch_off(
         RecordChanges::from_iter(complete.filter_map(|one| plan.records.remove_entry(&one.object)));
     let posted = ChangeSets::new(writes.collect())
         .recording(&records)
-        .post(asking, &why.unapproved(), false)
+        .post(context, &why.unapproved(), false)
         .await?;
     let results = posted.written.results.iter();
     let versions = BTreeMap::from_iter(results.map(|one| {
@@ -341,7 +341,7 @@ async fn switch_off(
     }
     plan.differences.retain(Difference::is_some);
     if !plan.is_empty() {
-        let terminal = &asking.terminal;
+        let terminal = &context.terminal;
         let version = posted.written.version;
         let written = format!(
             "turned off at version {version}: {}; to undo that: pennon undo {version}",
@@ -361,7 +361,7 @@ async fn switch_off(
 /// Cancels the open changes of earlier applies that the files have overtaken. Returns one that is identical to the plan.
 /// Without `may_cancel`, it only looks for that one.
 async fn replace_requests(
-    asking: &Asking,
+    context: &CliContext,
     plan: &mut Plan,
     why: &WriteArgs,
     may_cancel: bool,
@@ -371,7 +371,7 @@ async fn replace_requests(
             .from_files
             .unwrap_or_else(|| has_applied_reason(change.reason.as_deref()))
     };
-    let open = pending::find(asking, |change| {
+    let open = pending::find(context, |change| {
         change.state.is_open() && is_applied(change) && change.directory == plan.directory
     })
     .await?;
@@ -379,7 +379,7 @@ async fn replace_requests(
         return Ok(None);
     }
     // The real run would be refused before it cancels anything.
-    if why.is_dry_run() && lacks_approval(why, &plan.change_sets().preview(asking, true).await?) {
+    if why.is_dry_run() && lacks_approval(why, &plan.change_sets().preview(context, true).await?) {
         return Ok(None);
     }
     let command = if plan.directory.is_some() {
@@ -388,7 +388,7 @@ async fn replace_requests(
         "apply"
     };
     let differences = BTreeMap::from_iter(plan.differences.iter().map(|one| (&one.object, one)));
-    let holder = asking.call(ops::GetSession::new()).await?.into_inner().id;
+    let holder = context.call(ops::GetSession::new()).await?.into_inner().id;
     let mut identical = None;
     for (object, change) in open {
         let is_same = |write: &PendingWrite| {
@@ -453,13 +453,13 @@ async fn replace_requests(
             }
             (true, true) => format!("this would cancel {what}: {reason}"),
             (true, false) => {
-                asking
+                context
                     .call(ops::CancelPending::new(&object.key).reason(reason.as_str()))
                     .await?;
                 format!("cancelled {what}: {reason}")
             }
         };
-        asking.terminal.note(shown(&text));
+        context.terminal.note(shown(&text));
         if cancels {
             let entry =
                 json!({"pending": object.key, "summary": change.summary(), "reason": reason});
@@ -475,7 +475,7 @@ fn has_same_result(write: &PendingWrite, difference: &Difference) -> bool {
 }
 
 async fn report(
-    asking: &Asking,
+    context: &CliContext,
     plan: &Plan,
     Posted {
         written,
@@ -487,9 +487,9 @@ async fn report(
     json["kept"] = plan.kept.clone().into();
     json["not_applied"] = plan.not_applied.clone().into();
     if let Some(pending) = pending {
-        return pending::report(asking, &json, &pending).await;
+        return pending::report(context, &json, &pending).await;
     }
-    let terminal = &asking.terminal;
+    let terminal = &context.terminal;
     if terminal.is_table() {
         terminal.line(format!("applied as version {}", written.version))?;
         warnings::report_general(terminal, &written.warnings);
@@ -497,5 +497,5 @@ async fn report(
         json.as_object_mut().map(|all| all.shift_remove("results"));
         terminal.list("results", &written.results, &json)?;
     }
-    delivery::report(asking, written.delivery)
+    delivery::report(context, written.delivery)
 }

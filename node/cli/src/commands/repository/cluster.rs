@@ -18,7 +18,7 @@ use pennon_raft_store::values::{KillSwitch, Ramp};
 use super::files::{Files, exported_kinds, object_of};
 use crate::failure::{Exit, Failure};
 use crate::output::warnings::Configuration;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 use crate::remote::describe;
 use pennon_editing::compact::Compact;
 
@@ -42,15 +42,15 @@ pub(super) struct Held {
 
 impl Cluster {
     /// Reads it. What equals one of the `files` shares its memory.
-    pub(super) async fn read(asking: &Asking, files: &Files) -> Result<Cluster, Failure> {
-        let status = asking.admin.cluster().await?;
+    pub(super) async fn read(context: &CliContext, files: &Files) -> Result<Cluster, Failure> {
+        let status = context.admin.cluster().await?;
         let mut cluster = Cluster {
             id: status.cluster_id,
             objects: BTreeMap::new(),
             kill_switches: BTreeMap::new(),
         };
         for spec in exported_kinds(false) {
-            cluster.add(asking, files, spec.kind, None).await?;
+            cluster.add(context, files, spec.kind, None).await?;
         }
         let environments = cluster.objects.keys();
         let environments = environments.filter(|object| object.kind() == Kind::Environment);
@@ -58,9 +58,13 @@ impl Cluster {
         let environments = environments.filter_map(|one| EnvironmentKey::try_from(one.key()).ok());
         for within in environments.collect::<Vec<_>>() {
             for spec in exported_kinds(true) {
-                cluster.add(asking, files, spec.kind, Some(&within)).await?;
+                cluster
+                    .add(context, files, spec.kind, Some(&within))
+                    .await?;
             }
-            let records = asking.list(Kind::KillSwitch, Some(within.as_str())).await?;
+            let records = context
+                .list(Kind::KillSwitch, Some(within.as_str()))
+                .await?;
             for record in records.into_inner().items {
                 cluster.kill_switches.insert(
                     ObjectId::policy(within.clone(), record.key),
@@ -106,7 +110,7 @@ impl Cluster {
 
     pub(super) async fn add(
         &mut self,
-        asking: &Asking,
+        context: &CliContext,
         files: &Files,
         kind: Kind,
         environment: Option<&EnvironmentKey>,
@@ -123,13 +127,13 @@ impl Cluster {
             self.objects.insert(object, Held { version, value });
         };
         let within = environment.map(EnvironmentKey::as_str);
-        asking.each(kind, within, visit).await
+        context.each(kind, within, visit).await
     }
 }
 
 /// Reads what became of an object after the version of its file; all of it when it never had that one.
 pub(super) async fn past_of(
-    asking: &Asking,
+    context: &CliContext,
     object: &ObjectId,
     since: u64,
     applier: Applier,
@@ -138,13 +142,13 @@ pub(super) async fn past_of(
     let mut before: Option<String> = None;
     loop {
         let read = ops::ListHistory::new(&named(object)).limit(PAGE);
-        let mut page = match asking.call(read.before(before.as_deref())).await {
+        let mut page = match context.call(read.before(before.as_deref())).await {
             Err(failure) if failure.exit() == Exit::NotFound => break,
             page => page?.into_inner(),
         };
         before = page.next.take();
         let was_disabled =
-            Past::skips(&page, since) && was_disabled_at(asking, object, since).await;
+            Past::skips(&page, since) && was_disabled_at(context, object, since).await;
         if past.read(page, since, was_disabled) {
             return Ok(past);
         }
@@ -154,24 +158,24 @@ pub(super) async fn past_of(
     }
     past.is_whole = match past.reaches(since) {
         Some(reaches) => reaches,
-        None => was_missing(asking, object, since).await?,
+        None => was_missing(context, object, since).await?,
     };
     Ok(past)
 }
 
 /// Whether a policy's kill switch was written at this version. If that is unknown, its file counts as a copy.
-async fn was_disabled_at(asking: &Asking, object: &ObjectId, at: u64) -> bool {
+async fn was_disabled_at(context: &CliContext, object: &ObjectId, at: u64) -> bool {
     let (Kind::Policy, Some(at)) = (object.kind(), Version::new(at)) else {
         return false;
     };
     let get = ops::GetObjectAt::new(&named(&object.sibling(Kind::KillSwitch)), at);
-    let found = asking.call(get.wait(Duration::from_millis(1))).await;
+    let found = context.call(get.wait(Duration::from_millis(1))).await;
     found.is_ok_and(|record| record.version == at)
 }
 
 /// The rollout that manages an object. The node is asked only about a policy with a rule that a rollout wrote.
 pub(super) async fn rollout_of(
-    asking: &Asking,
+    context: &CliContext,
     object: &ObjectId,
     value: &str,
 ) -> Result<Option<Owner>, Failure> {
@@ -180,17 +184,17 @@ pub(super) async fn rollout_of(
     let Some(environment) = object.environment().filter(|_| has_rule) else {
         return Ok(None);
     };
-    let flag = describe::rules(asking, environment.as_str(), object.key()).await?;
+    let flag = describe::rules(context, environment.as_str(), object.key()).await?;
     Ok(describe::owners(&flag).rollout().cloned())
 }
 
 /// Whether it is certain that an object was not there at a version.
-async fn was_missing(asking: &Asking, object: &ObjectId, at: u64) -> Result<bool, Failure> {
+async fn was_missing(context: &CliContext, object: &ObjectId, at: u64) -> Result<bool, Failure> {
     if at == 0 {
         return Ok(true);
     }
     let get = ops::GetObjectAt::new(&named(object), Version::new(at).unwrap_or(Version::MAX));
-    match asking.call(get.wait(Duration::from_millis(1))).await {
+    match context.call(get.wait(Duration::from_millis(1))).await {
         Ok(_) => Ok(false),
         Err(failure) if failure.refusal().r#type == "/problems/not-retained" => Ok(false),
         // No object had a version yet that the cluster has not reached.

@@ -18,7 +18,7 @@ use super::files::{Exported, File, Files, Step, write};
 use super::{ASKED_MAX, mirror, records};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Paint, SHOWN_MAX, counted, shown};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// What there is to say of a file that stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,18 +32,18 @@ enum Word {
 
 /// Makes a directory say what a cluster has.
 pub(super) async fn export_to(
-    asking: &Asking,
+    context: &CliContext,
     root: &Path,
     name: Option<String>,
     force: bool,
 ) -> Result<(), Failure> {
     let mut files = Files::before_export(root)?;
-    let mut cluster = Cluster::read(asking, &files).await?;
+    let mut cluster = Cluster::read(context, &files).await?;
     cluster.leave_out_previews(&files);
     let name = name.or(files.exported.name.clone());
-    if !files.objects.is_empty() && records::has_any(asking, mirror::NAME).await? {
+    if !files.objects.is_empty() && records::has_any(context, mirror::NAME).await? {
         return report(
-            asking,
+            context,
             root,
             &mirror::export(root, &files, &cluster, force)?,
             &[],
@@ -56,7 +56,7 @@ pub(super) async fn export_to(
         .filter(|known| *known != cluster.id);
     // A cluster that has the directory's records continues the one that it was exported from, as after a restore.
     let continues = match (&other, &name) {
-        (Some(_), Some(name)) => records::has_any(asking, name).await?,
+        (Some(_), Some(name)) => records::has_any(context, name).await?,
         _ => false,
     };
     let foreign = other.is_some() && !continues;
@@ -69,7 +69,7 @@ pub(super) async fn export_to(
     // A new export takes everything, and so does one that continues it.
     let is_update = !files.objects.is_empty() && !files.exported.is_unfinished && !foreign;
     let mut owned = match name.as_deref().filter(|_| is_update) {
-        Some(name) => records::owned_without_file(asking, &cluster, &files, name).await?,
+        Some(name) => records::owned_without_file(context, &cluster, &files, name).await?,
         None => BTreeMap::new(),
     };
     // The removal of a file is an edit like any other.
@@ -83,7 +83,7 @@ pub(super) async fn export_to(
         let (file, held) = (files.objects.get(object), cluster.objects.get(object));
         let fate = match (foreign, held) {
             (true, None) => (Step::Remove, Word::Nothing),
-            _ => fate(asking, &cluster, name.as_deref(), object, file, force).await?,
+            _ => fate(context, &cluster, name.as_deref(), object, file, force).await?,
         };
         Ok::<_, Failure>((object.clone(), fate))
     });
@@ -108,7 +108,7 @@ pub(super) async fn export_to(
     );
     if !others.is_empty() {
         let count = counted(others.len(), "object");
-        asking.terminal.note(format!(
+        context.terminal.note(format!(
             "note: left out, because other directories own them: {count}"
         ));
     }
@@ -124,10 +124,10 @@ pub(super) async fn export_to(
             let text = format!(
                 "note: an edit of its file can now enable the {policy}, which was {record}"
             );
-            asking.terminal.note(shown(&text));
+            context.terminal.note(shown(&text));
         }
     }
-    report(asking, root, &steps, &words)
+    report(context, root, &steps, &words)
 }
 
 fn of_another(root: &Path, known: &str, this: &str) -> Failure {
@@ -144,7 +144,7 @@ fn of_another(root: &Path, known: &str, this: &str) -> Failure {
 }
 
 async fn fate(
-    asking: &Asking,
+    context: &CliContext,
     cluster: &Cluster,
     name: Option<&str>,
     object: &ObjectId,
@@ -153,8 +153,8 @@ async fn fate(
 ) -> Result<(Step, Word), Failure> {
     let saved = |held: &Held| Step::Save(held.value.clone(), cluster.file_version(object, held));
     let past = async |file: &File| {
-        let applier = records::applier(asking, cluster, name, object, file.version).await?;
-        past_of(asking, object, file.version, applier).await
+        let applier = records::applier(context, cluster, name, object, file.version).await?;
+        past_of(context, object, file.version, applier).await
     };
     let (file, held) = match (file, cluster.objects.get(object)) {
         (Some(file), Some(held)) => (file, held),
@@ -167,7 +167,7 @@ async fn fate(
         // The file now knows a kill switch, so it counts as written.
         (true, false) if version > held.version => return Ok((saved(held), Word::Nothing)),
         (true, false)
-            if file.version == 0 && has_lost_creation(asking, cluster, object).await? =>
+            if file.version == 0 && has_lost_creation(context, cluster, object).await? =>
         {
             return Ok((saved(held), Word::Nothing));
         }
@@ -204,7 +204,7 @@ async fn fate(
 
 /// A file without a version stays as it was written, for as long as the history can say what it began as.
 async fn has_lost_creation(
-    asking: &Asking,
+    context: &CliContext,
     cluster: &Cluster,
     object: &ObjectId,
 ) -> Result<bool, Failure> {
@@ -214,7 +214,7 @@ async fn has_lost_creation(
     )) {
         return Ok(false);
     }
-    let past = past_of(asking, object, 0, Applier::default()).await?;
+    let past = past_of(context, object, 0, Applier::default()).await?;
     Ok(past
         .changes
         .last()
@@ -243,12 +243,12 @@ fn gone(past: Result<Past, Failure>, file: &File, force: bool) -> Result<(Step, 
 }
 
 fn report(
-    asking: &Asking,
+    context: &CliContext,
     root: &Path,
     steps: &BTreeMap<ObjectId, Step>,
     words: &[(String, Word)],
 ) -> Result<(), Failure> {
-    let terminal = &asking.terminal;
+    let terminal = &context.terminal;
     let done = |wanted: fn(&Step) -> bool| -> Vec<String> {
         let done = steps.iter().filter(|(_, step)| wanted(step));
         done.map(|(object, _)| object.to_string()).collect()

@@ -31,7 +31,7 @@ use crate::input::document::read_text;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{counted, shown};
 use crate::output::warnings;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
@@ -84,7 +84,7 @@ pub struct ImportCommand {
 }
 
 impl ImportCommand {
-    pub async fn run(mut self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(mut self, context: &CliContext) -> Result<(), Failure> {
         let mut import = self.read()?;
         let files = match &self.out {
             Some(root) if root.join("environments").exists() || root.join("flags").exists() => {
@@ -94,7 +94,7 @@ impl ImportCommand {
         };
         let existing = match self.out {
             Some(_) => in_files(&files, &import),
-            None => in_cluster(asking, &import).await?,
+            None => in_cluster(context, &import).await?,
         };
         self.why = self.why.with_base(import.base().and_then(Version::new));
         let mut plan = import.plan(&existing);
@@ -104,19 +104,19 @@ impl ImportCommand {
             plan.join();
         }
         let mut report = plan.report();
-        let terminal = &asking.terminal;
+        let terminal = &context.terminal;
         if terminal.is_table() {
             preview::show(terminal, &plan, &report)?;
         }
         if self.out.is_none() {
             change_sets(&plan.switches)
-                .consent(asking, &self.why.unapproved(), Question::Never, self.yes)
+                .consent(context, &self.why.unapproved(), Question::Never, self.yes)
                 .await?;
             let sets = change_sets(&plan.writes);
-            sets.announce(asking);
+            sets.announce(context);
             let question = Question::Own("Import?", "nothing was changed; use --yes to import");
             sets.consent(
-                asking,
+                context,
                 &self.why,
                 question.unless(self.yes || report.changes.is_empty()),
                 self.yes,
@@ -132,12 +132,12 @@ impl ImportCommand {
             _ if self.why.is_dry_run() => DRY_RUN.into(),
             Some(root) => save(root, &files, &plan)?,
             None => {
-                deferred = self.write(asking, reasons, &mut plan, &mut report).await?;
+                deferred = self.write(context, reasons, &mut plan, &mut report).await?;
                 format!("imported as version {}", report.version.unwrap_or_default())
             }
         };
         match (terminal.is_table(), deferred) {
-            (true, Some(body)) => pending::report(asking, &body, &decode(&body)?).await?,
+            (true, Some(body)) => pending::report(context, &body, &decode(&body)?).await?,
             (true, None) => {
                 warnings::report(terminal, &report.warnings);
                 done.lines()
@@ -151,7 +151,7 @@ impl ImportCommand {
                 terminal.value(&body)?;
             }
         }
-        in_sync.and(delivery::report(asking, report.delivery))
+        in_sync.and(delivery::report(context, report.delivery))
     }
 
     fn read(&self) -> Result<Import, Failure> {
@@ -185,7 +185,7 @@ impl ImportCommand {
     /// Writes the plan to the cluster. Returns the response if the writes became a pending change.
     async fn write(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         [switch_reason, reason]: [String; 2],
         plan: &mut Plan,
         report: &mut ImportReport,
@@ -198,7 +198,7 @@ impl ImportCommand {
                 why.committed()
             };
             let Posted { written, .. } = change_sets(&plan.switches)
-                .post(asking, &why, false)
+                .post(context, &why, false)
                 .await?;
             let versions = written
                 .results
@@ -224,7 +224,7 @@ impl ImportCommand {
             return Ok(None);
         }
         let why = self.why.beginning(&reason);
-        let posted = change_sets(&plan.writes).post(asking, &why, false).await;
+        let posted = change_sets(&plan.writes).post(context, &why, false).await;
         let posted = posted.map_err(|failure| {
             let failure = failure.with_places(|pointer| plan.place(pointer));
             plan.switched_note()
@@ -240,7 +240,7 @@ impl ImportCommand {
             return Ok(Some(posted.json));
         }
         let mut written = posted.written;
-        if asking.terminal.is_table() {
+        if context.terminal.is_table() {
             plan.name_places(&mut written.warnings);
         }
         report.version = Some(written.version);
@@ -260,16 +260,16 @@ fn change_sets(writes: &[Write]) -> ChangeSets<'_> {
     ChangeSets::new(writes.collect())
 }
 
-async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failure> {
+async fn in_cluster(context: &CliContext, import: &Import) -> Result<Existing, Failure> {
     let no_files = Files::default();
-    let mut cluster = Cluster::read(asking, &no_files).await?;
+    let mut cluster = Cluster::read(context, &no_files).await?;
     let environment = import.environment();
     let settings = ObjectId::environment_object(environment.shared());
     if cluster.objects.contains_key(&settings) {
-        let experiments = cluster.add(asking, &no_files, Kind::Experiment, Some(environment));
+        let experiments = cluster.add(context, &no_files, Kind::Experiment, Some(environment));
         experiments.await?;
     }
-    let open = pending::find(asking, |change| change.state.is_open()).await?;
+    let open = pending::find(context, |change| change.state.is_open()).await?;
     let mut existing = Existing {
         pending: BTreeMap::from_iter(open.into_iter().map(|(one, change)| (one.key, change))),
         ..Existing::default()
@@ -283,7 +283,7 @@ async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failur
     for (object, held) in cluster.objects {
         if object.kind() == Kind::Policy
             && object.environment() == Some(import.environment())
-            && let Some(rollout) = rollout_of(asking, &object, &held.value).await?
+            && let Some(rollout) = rollout_of(context, &object, &held.value).await?
         {
             existing.rollouts.insert(object.clone(), rollout);
         }
@@ -292,19 +292,19 @@ async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failur
             .insert(object, (held.version, held.value.value()));
     }
     let found = stream::iter(import.unrecorded(&existing))
-        .map(|object| last_imported(asking, import, object));
+        .map(|object| last_imported(context, import, object));
     let found: Vec<_> = found.buffered(ASKED_MAX).try_collect().await?;
     existing.last_imported.extend(found.into_iter().flatten());
     Ok(existing)
 }
 
 async fn last_imported(
-    asking: &Asking,
+    context: &CliContext,
     import: &Import,
     object: ObjectId,
 ) -> Result<Option<(ObjectId, Value)>, Failure> {
     let list = ops::ListHistory::new(&named(&object)).limit(HISTORY_MAX as u32);
-    let history = match asking.call(list).await {
+    let history = match context.call(list).await {
         Err(failure) if failure.exit() == Exit::NotFound => return Ok(None),
         history => history?,
     };

@@ -16,7 +16,7 @@ use super::plan::Plan;
 use crate::commands::change_sets::SINGLE_BYTES_MAX;
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::shown;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::documents::id_of;
 
 /// An object that is edited between two requests is wanted in the next.
@@ -33,14 +33,14 @@ pub(super) enum ManualChanges {
 
 /// The plan of `apply` and `diff`.
 pub(super) async fn under_shared_name(
-    asking: &Asking,
+    context: &CliContext,
     scope: &ScopeArgs,
     choice: ManualChanges,
 ) -> Result<Plan, Failure> {
     let root = &scope.directory.path;
     let files = Files::read(root)?.non_empty(root)?;
     if scope.prune {
-        let cluster = asking.admin.cluster().await?.cluster_id;
+        let cluster = context.admin.cluster().await?.cluster_id;
         if files.exported.cluster != Some(cluster) || files.exported.is_unfinished {
             let root = root.display();
             let text = format!("{root} is not a complete export of this cluster");
@@ -60,14 +60,14 @@ pub(super) async fn under_shared_name(
         manual_changes: Some(manual_changes.into()),
         folders: Some(files.claimed_folders().into_iter().collect())
     });
-    let mut merge = Merge::new(asking, &files, options);
+    let mut merge = Merge::new(context, &files, options);
     let mut plan = Plan::default();
     let mut unowned = Vec::new();
     let mut parts = vec![Keys::default()];
     while let Some(keys) = parts.pop() {
         match merge.part(keys).await? {
             Merged::Planned(mut planned) => {
-                print_notes(asking, &planned);
+                print_notes(context, &planned);
                 unowned.extend(planned.unowned.take().unwrap_or_default());
                 plan.add(&files, *planned)?;
             }
@@ -88,9 +88,9 @@ pub(super) async fn under_shared_name(
     Ok(plan)
 }
 
-pub(super) fn print_notes(asking: &Asking, planned: &SyncPlan) {
+pub(super) fn print_notes(context: &CliContext, planned: &SyncPlan) {
     for note in &planned.notes {
-        asking.terminal.note(shown(&format!("note: {note}")));
+        context.terminal.note(shown(&format!("note: {note}")));
     }
 }
 
@@ -108,7 +108,7 @@ enum Merged<'a> {
 }
 
 pub(super) struct Merge<'a> {
-    asking: &'a Asking,
+    context: &'a CliContext,
     files: &'a Files,
     /// The request without files and keys.
     options: SyncRequest,
@@ -117,9 +117,9 @@ pub(super) struct Merge<'a> {
 }
 
 impl<'a> Merge<'a> {
-    pub(super) fn new(asking: &'a Asking, files: &'a Files, options: SyncRequest) -> Self {
+    pub(super) fn new(context: &'a CliContext, files: &'a Files, options: SyncRequest) -> Self {
         Self {
-            asking,
+            context,
             files,
             options,
             wanted: BTreeSet::new(),
@@ -159,7 +159,7 @@ impl<'a> Merge<'a> {
 
     /// `None` if the node wants more values.
     async fn send(&mut self, request: &SyncRequest) -> Result<Option<SyncPlan>, Failure> {
-        let response = self.asking.question(ops::PlanSync::new(request)).await?;
+        let response = self.context.question(ops::PlanSync::new(request)).await?;
         let planned = response.into_inner();
         if planned.wanted.is_empty() {
             return Ok(Some(planned));

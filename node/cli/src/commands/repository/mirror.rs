@@ -22,7 +22,7 @@ use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{SHOWN_MAX, some_of};
 use crate::output::warnings::describe;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// The directory's name in a development node. Its records tell an export that the node lacks the files' safeguards.
 pub(super) const NAME: &str = "pennon.dev";
@@ -121,9 +121,9 @@ impl Mirror {
     }
 
     /// The objects in which the node differs from the files.
-    pub async fn overrides(&self, asking: &Asking) -> Result<Vec<ObjectId>, Failure> {
+    pub async fn overrides(&self, context: &CliContext) -> Result<Vec<ObjectId>, Failure> {
         let files = self.files()?;
-        let cluster = Cluster::read(asking, &files).await?;
+        let cluster = Cluster::read(context, &files).await?;
         Ok(overrides(&files, &cluster)
             .map(|write| write.object.clone())
             .collect())
@@ -132,7 +132,7 @@ impl Mirror {
     /// Writes what was saved or removed since the last success, or else every difference. Returns the objects that changed.
     pub async fn load(
         &mut self,
-        asking: &Asking,
+        context: &CliContext,
         times: &SaveTimes,
         drops_overrides: bool,
     ) -> Result<Vec<ObjectId>, Failure> {
@@ -152,7 +152,7 @@ impl Mirror {
         };
         let mut written = BTreeSet::new();
         loop {
-            let cluster = Cluster::read(asking, &files).await?;
+            let cluster = Cluster::read(context, &files).await?;
             let writes =
                 Vec::from_iter(overrides(&files, &cluster).filter(|write| is_due(write.object)));
             let changed = Vec::from_iter(writes.iter().map(|write| write.object.clone()));
@@ -161,7 +161,7 @@ impl Mirror {
                 break;
             }
             let why = WriteArgs::default().or("loaded by pennon dev".into());
-            let failure = match ChangeSets::new(writes).post(asking, &why, false).await {
+            let failure = match ChangeSets::new(writes).post(context, &why, false).await {
                 Ok(posted) => {
                     let places = posted
                         .written
@@ -169,7 +169,7 @@ impl Mirror {
                         .into_iter()
                         .map(|warning| located(warning, &changed, &files));
                     for warning in places {
-                        asking
+                        context
                             .terminal
                             .note(format!("warning: {}", describe(&warning)));
                     }
@@ -186,7 +186,7 @@ impl Mirror {
             match held.and_then(|policy| Some((policy.environment()?, policy.key()))) {
                 // Only an explicit enable lifts a hold.
                 Some((environment, flag)) if failure.is(Code::KillSwitch) => {
-                    asking
+                    context
                         .call(ops::EnableFlag::new(environment.as_str(), flag))
                         .await?;
                 }
@@ -207,7 +207,7 @@ impl Mirror {
             let record = json!({"value": file.value.value()});
             Change::new(named(&AppliedFile::id(NAME, object)), Some(record), None)
         });
-        records::seed(asking, &records::by_object(records.collect())?).await?;
+        records::seed(context, &records::by_object(records.collect())?).await?;
         self.loaded = stamps;
         self.save_record()?;
         Ok(Vec::from_iter(written))

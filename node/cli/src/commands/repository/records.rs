@@ -14,7 +14,7 @@ use super::cluster::Cluster;
 use super::files::Files;
 use crate::commands::change_sets::RecordChanges;
 use crate::failure::Failure;
-use crate::remote::connection::{Asking, objects};
+use crate::remote::connection::{CliContext, objects};
 use crate::remote::documents::id_of;
 
 /// The leader decides nothing else meanwhile, so a batch is small.
@@ -37,14 +37,14 @@ fn parsed(value: &Value) -> Result<AppliedFile, Failure> {
 
 /// The records under a name, or else all. `visit` returns whether to go on.
 async fn each(
-    asking: &Asking,
+    context: &CliContext,
     name: Option<&str>,
     mut visit: impl FnMut(&str, ObjectId, AppliedFile) -> bool,
 ) -> Result<(), Failure> {
     let mut after = name.map(String::from);
     loop {
         let list = objects(Kind::AppliedFile, None).after(after.as_deref());
-        let page = asking.call(list).await?.into_inner();
+        let page = context.call(list).await?.into_inner();
         for one in page.items {
             let id = ObjectId::new(Kind::AppliedFile, None, &one.key).ok();
             // A newer node may have files of other kinds.
@@ -66,7 +66,7 @@ async fn each(
 
 /// For each object that has no file and is owned by a directory: whether this one owns it.
 pub(super) async fn owned_without_file(
-    asking: &Asking,
+    context: &CliContext,
     cluster: &Cluster,
     files: &Files,
     name: &str,
@@ -74,7 +74,7 @@ pub(super) async fn owned_without_file(
     let lacks_file = |object: &ObjectId| !files.objects.contains_key(object);
     let mut owned = BTreeMap::new();
     if cluster.objects.keys().any(lacks_file) {
-        each(asking, None, |directory, object, record| {
+        each(context, None, |directory, object, record| {
             let is_missing = cluster.objects.contains_key(&object) && lacks_file(&object);
             if is_missing && record.owns() && directory != AppliedFile::SHARED {
                 *owned.entry(object).or_default() |= directory == name;
@@ -87,9 +87,9 @@ pub(super) async fn owned_without_file(
 }
 
 /// Whether a directory with this name was ever applied to the cluster.
-pub(super) async fn has_any(asking: &Asking, name: &str) -> Result<bool, Failure> {
+pub(super) async fn has_any(context: &CliContext, name: &str) -> Result<bool, Failure> {
     let mut is_found = false;
-    each(asking, Some(name), |_, _, _| {
+    each(context, Some(name), |_, _, _| {
         is_found = true;
         false
     })
@@ -98,17 +98,17 @@ pub(super) async fn has_any(asking: &Asking, name: &str) -> Result<bool, Failure
 }
 
 async fn find(
-    asking: &Asking,
+    context: &CliContext,
     name: &str,
     object: &ObjectId,
 ) -> Result<Option<AppliedFile>, Failure> {
-    let found = asking.find(&named(&AppliedFile::id(name, object))).await?;
+    let found = context.find(&named(&AppliedFile::id(name, object))).await?;
     found.map(|found| parsed(&found.value)).transpose()
 }
 
 /// What a directory, or else `apply`, said last about one object.
 pub(super) async fn applier(
-    asking: &Asking,
+    context: &CliContext,
     cluster: &Cluster,
     directory: Option<&str>,
     object: &ObjectId,
@@ -119,17 +119,17 @@ pub(super) async fn applier(
         cluster: &cluster.id,
         object,
         version,
-        own: find(asking, directory.unwrap_or(AppliedFile::SHARED), object).await?,
+        own: find(context, directory.unwrap_or(AppliedFile::SHARED), object).await?,
         inherited: None,
     };
     if directory.is_some() && records.own.is_none() {
-        records.inherited = find(asking, AppliedFile::SHARED, object).await?;
+        records.inherited = find(context, AppliedFile::SHARED, object).await?;
     }
     Ok(records.applier(cluster.objects.get(object).map(|held| &*held.value)))
 }
 
 /// Writes the records of files that change no object.
-pub(super) async fn seed(asking: &Asking, records: &RecordChanges) -> Result<(), Failure> {
+pub(super) async fn seed(context: &CliContext, records: &RecordChanges) -> Result<(), Failure> {
     let mut rest = records.values().peekable();
     while rest.peek().is_some() {
         let (mut batch, mut bytes) = (Vec::new(), 0);
@@ -139,7 +139,7 @@ pub(super) async fn seed(asking: &Asking, records: &RecordChanges) -> Result<(),
             bytes += json!(changes).to_string().len();
             batch.extend(changes);
         }
-        asking.call(ops::PostChanges::new(&json!(batch))).await?;
+        context.call(ops::PostChanges::new(&json!(batch))).await?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::counted;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::documents::id_of;
 
 #[derive(Args, Debug)]
@@ -53,10 +53,10 @@ pub struct SyncCommand {
     live: LiveArgs,
 }
 
-pub async fn sync(command: SyncCommand, asking: Asking) -> Result<(), Failure> {
-    check_markdown(&asking, command.markdown)?;
-    let planned = command.plan(&asking).await;
-    let (mut plan, conflict) = without_review(&asking, command.markdown, planned)?;
+pub async fn sync(command: SyncCommand, context: CliContext) -> Result<(), Failure> {
+    check_markdown(&context, command.markdown)?;
+    let planned = command.plan(&context).await;
+    let (mut plan, conflict) = without_review(&context, command.markdown, planned)?;
     let options = Options {
         why: command.why.applying_files().with_base(plan.base),
         live: command.live,
@@ -64,12 +64,12 @@ pub async fn sync(command: SyncCommand, asking: Asking) -> Result<(), Failure> {
         atomic: true,
         markdown: command.markdown,
     };
-    run(&asking, &mut plan, &options, conflict).await
+    run(&context, &mut plan, &options, conflict).await
 }
 
 impl SyncCommand {
     /// With the refusal, if there are conflicts.
-    async fn plan(&self, asking: &Asking) -> Result<(Plan, Option<Failure>), Failure> {
+    async fn plan(&self, context: &CliContext) -> Result<(Plan, Option<Failure>), Failure> {
         let root = &self.directory.path;
         let files = Files::read(root)?.non_empty(root)?;
         let name = name_of(&files, root)?;
@@ -79,8 +79,8 @@ impl SyncCommand {
             prune: Some(self.prune),
             project: self.project.clone()
         });
-        let planned = Merge::new(asking, &files, options).whole().await?;
-        merge::print_notes(asking, &planned);
+        let planned = Merge::new(context, &files, options).whole().await?;
+        merge::print_notes(context, &planned);
         let conflict = refusal(&planned.conflicts)?;
         let mut plan = Plan::default();
         plan.directory = Some(name.into());

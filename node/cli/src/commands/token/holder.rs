@@ -11,7 +11,7 @@ use crate::commands::{delivery, lists};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{counted, shown};
 use crate::output::warnings;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 
 const AT_THE_PROVIDER: &str =
     "Remove the person at the identity provider too. Otherwise they can sign in again.";
@@ -30,7 +30,7 @@ fn holder(token: &Object) -> (bool, String) {
 
 /// `wanted` is a name, or the ID of one of the holder's tokens.
 pub(super) async fn revoke(
-    asking: &Asking,
+    context: &CliContext,
     why: &WriteArgs,
     wanted: &str,
     all: &[Object],
@@ -72,9 +72,9 @@ pub(super) async fn revoke(
         let token = ObjectName::new(Kind::Token.as_str(), None, &one.key);
         Change::new(token, None, Some(one.version))
     }));
-    let written = write::post(asking, &json!(deletions), why).await?;
+    let written = write::post(context, &json!(deletions), why).await?;
     let (is_person, _) = *only;
-    let terminal = &asking.terminal;
+    let terminal = &context.terminal;
     let revoked = counted(deletions.len(), if is_person { "sign-in" } else { "token" });
     let text = format!("{name}: revoked {revoked} at version {}", written.version);
     terminal.result(&written.json(), text)?;
@@ -84,5 +84,5 @@ pub(super) async fn revoke(
     if is_person {
         terminal.note(AT_THE_PROVIDER);
     }
-    delivery::report(asking, written.into_inner().delivery)
+    delivery::report(context, written.into_inner().delivery)
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{CreateCommand, described};
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
-use crate::remote::connection::{Asking, read_token};
+use crate::remote::connection::{CliContext, read_token};
 
 /// As many as 128 random bits take in hex. The cluster stores a plain hash, which protects no shorter secret.
 const SECRET_LEN_MIN: usize = 32;
@@ -46,13 +46,13 @@ impl KnownToken {
     /// `value` has the hash of a random secret.
     pub(super) async fn register(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         why: &WriteArgs,
         mut value: Value,
     ) -> Result<(), Failure> {
         let id = self.id.as_str();
         let name = ObjectName::new(Kind::Token.as_str(), None, id);
-        let stored = asking.find(&name).await?;
+        let stored = context.find(&name).await?;
         match (self.hash, &stored) {
             (Some(hash), _) => value["sha256"] = hash.to_string().into(),
             (None, Some(stored)) => value["sha256"] = stored.value["sha256"].clone(),
@@ -61,21 +61,21 @@ impl KnownToken {
         let expected = match &stored {
             Some(stored) if self.is_unchanged(stored, &value)? => {
                 let result = json!({"key": id, "version": stored.version, "previous_version": stored.version});
-                return asking.terminal.result(&result, format!("{id}: unchanged"));
+                return context.terminal.result(&result, format!("{id}: unchanged"));
             }
             Some(stored) => Expected::At(stored.version),
             None => {
-                self.refuse_if_revoked(asking, &name).await?;
+                self.refuse_if_revoked(context, &name).await?;
                 Expected::Absent
             }
         };
-        let written = why.write(asking, &name, Some(&value), expected).await?;
+        let written = why.write(context, &name, Some(&value), expected).await?;
         let verb = if stored.is_some() {
             "updated"
         } else {
             "created"
         };
-        write::report(asking, id, &written, |(_, version)| {
+        write::report(context, id, &written, |(_, version)| {
             format!("{verb} at version {version}. It is {}.", described(&value))
         })
     }
@@ -101,8 +101,12 @@ impl KnownToken {
     }
 
     /// Otherwise the next run of a script would undo the revocation.
-    async fn refuse_if_revoked(&self, asking: &Asking, name: &ObjectName) -> Result<(), Failure> {
-        let history = match asking.admin.call_all(ops::ListHistory::new(name)).await {
+    async fn refuse_if_revoked(
+        &self,
+        context: &CliContext,
+        name: &ObjectName,
+    ) -> Result<(), Failure> {
+        let history = match context.admin.call_all(ops::ListHistory::new(name)).await {
             Err(error) if error.is_not_found() => return Ok(()),
             found => found?.into_inner(),
         };

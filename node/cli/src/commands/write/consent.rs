@@ -11,7 +11,7 @@ use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::review;
 use crate::output::terminal::{agree, ask_reason, is_interactive};
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::scope;
 
 /// How long a command that does not ask waits for its review.
@@ -66,13 +66,13 @@ impl<O: WriteOperation + Clone> Proposal<'_, O> {
     /// Returns the options to write with. Fails if the gate or the user refuses.
     pub(crate) async fn consent(
         self,
-        asking: &Asking,
+        context: &CliContext,
         why: &WriteArgs,
     ) -> Result<WriteArgs, Failure> {
-        scope::of_review(&asking.terminal, self.preview);
+        scope::of_review(&context.terminal, self.preview);
         match self.output {
-            Output::Result if asking.terminal.is_table() => {
-                review::print(&asking.terminal, self.preview)?
+            Output::Result if context.terminal.is_table() => {
+                review::print(&context.terminal, self.preview)?
             }
             Output::Stderr => review::print_aside(self.preview)?,
             Output::Result | Output::None => {}
@@ -84,13 +84,13 @@ impl<O: WriteOperation + Clone> Proposal<'_, O> {
                 let operation = why.on(operation);
                 let review = why
                     .live
-                    .of_write(asking, operation, asks && is_interactive())
+                    .of_write(context, operation, asks && is_interactive())
                     .await?;
                 if why.live.is_gate() {
                     agreed.reviewed = review.map(|review| review.fingerprint);
                 }
             }
-            LiveWrite::Impossible(cause) => why.live.skip(asking, cause)?,
+            LiveWrite::Impossible(cause) => why.live.skip(context, cause)?,
             LiveWrite::Empty => {}
         }
         match self.question {
@@ -178,11 +178,11 @@ impl Review {
     /// Runs the sequence for an operation, and returns the options to write with.
     pub(super) async fn consent<O: WriteOperation + Clone>(
         self,
-        asking: &Asking,
+        context: &CliContext,
         why: &WriteArgs,
         operation: &O,
     ) -> Result<WriteArgs, Failure> {
-        let fetched = self.fetch(asking, why, operation).await?;
+        let fetched = self.fetch(context, why, operation).await?;
         let output = if fetched.is_some() {
             Output::Stderr
         } else {
@@ -199,12 +199,12 @@ impl Review {
             write: LiveWrite::Operation(operation.clone()),
             question,
         };
-        proposal.consent(asking, why).await
+        proposal.consent(context, why).await
     }
 
     async fn fetch<O: WriteOperation + Clone>(
         self,
-        asking: &Asking,
+        context: &CliContext,
         why: &WriteArgs,
         operation: &O,
     ) -> Result<Option<(Preview, Question)>, Failure> {
@@ -213,8 +213,8 @@ impl Review {
         }
         let may_ask = self == Self::Print { yes: false }
             && is_interactive()
-            && any_always_confirms(asking).await?;
-        let dry_run = || asking.question(DryRun::new(why.on(operation.clone())));
+            && any_always_confirms(context).await?;
+        let dry_run = || context.question(DryRun::new(why.on(operation.clone())));
         let wait = match self {
             Self::Ask { yes } if is_interactive() => {
                 return Ok(Some((
@@ -223,8 +223,8 @@ impl Review {
                 )));
             }
             Self::Print { .. } if may_ask => Duration::MAX,
-            Self::Print { .. } if asking.terminal.is_table() => WAIT_MAX,
-            Self::PrintWhole if asking.terminal.is_table() => Duration::MAX,
+            Self::Print { .. } if context.terminal.is_table() => WAIT_MAX,
+            Self::PrintWhole if context.terminal.is_table() => Duration::MAX,
             _ => return Ok(None),
         };
         match tokio::time::timeout(wait, dry_run()).await {
@@ -233,13 +233,13 @@ impl Review {
             }
             // The write might succeed a moment later, without its question.
             Ok(Err(failure)) if may_ask && failure.exit() == Exit::Unreachable => Err(failure),
-            Ok(Ok(preview)) if asking.terminal.is_table() => {
+            Ok(Ok(preview)) if context.terminal.is_table() => {
                 Ok(Some((preview.into_inner(), Question::Never)))
             }
             // After a refusal, the write fails in the same way, and says more.
             Ok(_) => Ok(None),
             Err(_) => {
-                asking
+                context
                     .terminal
                     .note("note: the review took too long, and is left out");
                 Ok(None)
@@ -249,8 +249,8 @@ impl Review {
 }
 
 /// Only then must a write wait for its review, which says whether it touches such an environment.
-async fn any_always_confirms(asking: &Asking) -> Result<bool, Failure> {
-    match asking.list(Kind::Environment, None).await {
+async fn any_always_confirms(context: &CliContext) -> Result<bool, Failure> {
+    match context.list(Kind::Environment, None).await {
         Ok(all) => Ok(all
             .items
             .iter()

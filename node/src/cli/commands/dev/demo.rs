@@ -12,7 +12,7 @@ use std::time::Duration;
 use jiff::{Timestamp, ToSpan, Zoned};
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::terminal::shown;
-use pennon_cli::remote::connection::Asking;
+use pennon_cli::remote::connection::CliContext;
 use pennon_client::admin::Ack;
 use pennon_client::api::{Approval, ObjectName, WriteOperation, ops};
 use pennon_editing::present::title;
@@ -97,41 +97,41 @@ pub(super) fn extend(sample: &mut Vec<Value>) {
 
 /// Runs until it is dropped. The caller then closes the `shop`.
 pub(super) async fn run(
-    asking: &Asking,
+    context: &CliContext,
     data: &Path,
     is_new: bool,
     shop: &OnceLock<Shop>,
 ) -> Result<(), Failure> {
     let own_flag = ObjectName::new(Kind::Flag.as_str(), None, HEALTHY.flag);
-    match asking.get(&own_flag).await {
+    match context.get(&own_flag).await {
         Err(failure) if failure.exit() == Exit::NotFound => {
             let text = format!("the cluster in {} is not that of a demo", data.display());
             return Err(Failure::other(text).hint("Omit --demo, or use another --data directory."));
         }
         found => found?,
     };
-    let connected = Shop::connect(&asking.urls).await?;
+    let connected = Shop::connect(&context.urls).await?;
     let shop = shop.get_or_init(|| connected);
     if is_new {
-        plan_ahead(asking).await?;
+        plan_ahead(context).await?;
     }
-    let screen = screen::demo(asking, data, is_new).await?;
-    asking.terminal.line(screen)?;
+    let screen = screen::demo(context, data, is_new).await?;
+    context.terminal.line(screen)?;
     let acting = async {
         // The user may have changed anything by now, which must not end the cluster.
-        if is_new && let Err(failure) = act(asking).await {
+        if is_new && let Err(failure) = act(context).await {
             say(
-                asking,
+                context,
                 &format!("the demo's next change failed: {}", failure.text()),
             );
         }
     };
-    tokio::join!(shop.serve(), acting, narrate(asking));
+    tokio::join!(shop.serve(), acting, narrate(context));
     Ok(())
 }
 
 /// Leaves one change that waits for an approval, and two that wait for their times.
-async fn plan_ahead(asking: &Asking) -> Result<(), Failure> {
+async fn plan_ahead(context: &CliContext) -> Result<(), Failure> {
     let in_days = |days: i32| {
         (Timestamp::now() + (24 * days).hours())
             .strftime("%FT%H:00:00Z")
@@ -139,35 +139,35 @@ async fn plan_ahead(asking: &Asking) -> Result<(), Failure> {
     };
     // Mistyped on purpose, for the live review to find: visitors have the attribute `country`.
     let clause = json!({"attribute": "contry", "op": "in", "values": ["US", "CA", "MX"]});
-    let request = with_part(asking, "payments.apple-pay", "/rules/1/when/0", clause).await?;
+    let request = with_part(context, "payments.apple-pay", "/rules/1/when/0", clause).await?;
     let request = request.reason("sample: Apple Pay is now licensed in Mexico too");
-    asking.call(request.approval(Approval::Request)).await?;
+    context.call(request.approval(Approval::Request)).await?;
     let weights = ["on", "off"].map(|variant| json!({"variant": variant, "weight": 50_000}));
     // Not the flag of the README's example, whose kill switch would suspend this schedule.
     let half = with_part(
-        asking,
+        context,
         "checkout.express-lane",
         "/default",
         json!({"rollout": {"weights": weights}}),
     )
     .await?;
     let half = half.reason("sample: the express lane goes to half of the users");
-    asking.call(half.at(in_days(2).as_str())).await?;
+    context.call(half.at(in_days(2).as_str())).await?;
     let end = ops::DisableFlag::new(ENVIRONMENT, "homepage.banner");
     let end = end.reason("sample: the sale ends");
-    asking.call(end.at(in_days(7).as_str())).await?;
+    context.call(end.at(in_days(7).as_str())).await?;
     Ok(())
 }
 
 /// The write that replaces one part of a flag's policy.
 async fn with_part(
-    asking: &Asking,
+    context: &CliContext,
     flag: &str,
     pointer: &str,
     part: Value,
 ) -> Result<ops::PostChanges, Failure> {
     let name = ObjectName::new(Kind::Policy.as_str(), Some(ENVIRONMENT), flag);
-    let policy = asking.get(&name).await?;
+    let policy = context.get(&name).await?;
     let mut value = policy.value.clone();
     let missing = || Failure::other(format!("the sample policy of {flag} has no {pointer}"));
     *value.pointer_mut(pointer).ok_or_else(missing)? = part;
@@ -177,38 +177,38 @@ async fn with_part(
     }])))
 }
 
-async fn act(asking: &Asking) -> Result<(), Failure> {
+async fn act(context: &CliContext) -> Result<(), Failure> {
     for (release, pause) in [HEALTHY, HARMFUL].into_iter().zip(PAUSES) {
         let ramp = json!({
             "steps": [10, 25, 50, 100], "every_seconds": 35, "variant": "on",
             "guards": [{"metric": release.metric}], "min_subjects": 50,
         });
         let start = ops::StartRollout::new(ENVIRONMENT, release.flag, &ramp);
-        asking.call(start.reason("sample rollout")).await?;
+        context.call(start.reason("sample rollout")).await?;
         sleep(pause).await;
     }
     let disable = ops::DisableFlag::new(ENVIRONMENT, KILLED);
     let disable = disable.reason("sample incident: the image servers are overloaded");
-    let waiting = asking.admin.clone().with_ack(Ack::Delivered);
+    let waiting = context.admin.clone().with_ack(Ack::Delivered);
     let written = waiting.call(disable).await?;
     let receipts = written.into_inner().delivery.map(|waited| waited.delivery);
     let counts = receipts.and_then(|all| all.acknowledged.zip(all.connected));
     let counts = counts.map(|(have, all)| format!(", and {have} of {all} clients have that"));
     say(
-        asking,
+        context,
         &format!("{KILLED}: turned off{}", counts.unwrap_or_default()),
     );
     Ok(())
 }
 
 /// Prints the new events of rollouts.
-async fn narrate(asking: &Asking) {
+async fn narrate(context: &CliContext) {
     let began_ms = Timestamp::now().as_millisecond().unsigned_abs();
     let mut told = BTreeMap::new();
     loop {
         sleep(Duration::from_secs(1)).await;
         // The console has the same events, also once the user has turned on authentication.
-        let Ok(all) = asking.list(Kind::Pending, None).await else {
+        let Ok(all) = context.list(Kind::Pending, None).await else {
             continue;
         };
         for object in &all.items {
@@ -222,13 +222,13 @@ async fn narrate(asking: &Asking) {
             for event in events.filter(|one| one.at_ms >= began_ms && one.event != "scheduled") {
                 let what = title::event(&change, &event.event);
                 let text = format!("{flag}: {what}: {}", event.detail);
-                say(asking, text.trim_end_matches([':', ' ']));
+                say(context, text.trim_end_matches([':', ' ']));
             }
         }
     }
 }
 
-fn say(asking: &Asking, text: &str) {
+fn say(context: &CliContext, text: &str) {
     let time = Zoned::now().strftime("%H:%M:%S");
-    asking.terminal.note(format!("{time}  {}", shown(text)));
+    context.terminal.note(format!("{time}  {}", shown(text)));
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pennon_cli::commands::repository::{Mirror, SaveTimes};
 use pennon_cli::failure::Failure;
 use pennon_cli::output::terminal::shown;
-use pennon_cli::remote::connection::Asking;
+use pennon_cli::remote::connection::CliContext;
 use pennon_cluster::net::{BoxFuture, BoxedIo, Listen};
 use pennon_editing::present::words::some_of;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Outcome};
@@ -79,36 +79,36 @@ impl ServedFiles {
     /// Valid files are always served, if necessary without the overrides of an earlier run.
     async fn load_first(
         &mut self,
-        asking: &Asking,
+        context: &CliContext,
         core: &Core,
         times: &SaveTimes,
     ) -> Result<(), Failure> {
-        revoke_tokens(asking, core).await?;
-        if let Err(failure) = self.mirror.load(asking, times, false).await {
-            self.mirror.load(asking, times, true).await?;
+        revoke_tokens(context, core).await?;
+        if let Err(failure) = self.mirror.load(context, times, false).await {
+            self.mirror.load(context, times, true).await?;
             let why = failure.text_as(
                 "the files do not fit the overrides of the last run, so those were dropped",
             );
-            asking.terminal.note(why);
+            context.terminal.note(why);
         }
-        let overrides = self.mirror.overrides(asking).await?;
+        let overrides = self.mirror.overrides(context).await?;
         if !overrides.is_empty() {
             let text = format!(
                 "overridden, until you save or create the file: {}",
                 names(&overrides)
             );
-            asking.terminal.note(text);
+            context.terminal.note(text);
         }
         Ok(())
     }
 
     /// Returns only if the first load fails.
-    pub(super) async fn serve(&mut self, asking: &Asking, core: &Core) -> Result<(), Failure> {
-        let terminal = &asking.terminal;
+    pub(super) async fn serve(&mut self, context: &CliContext, core: &Core) -> Result<(), Failure> {
+        let terminal = &context.terminal;
         let mut tried = self.mirror.save_times();
-        self.load_first(asking, core, &tried).await?;
+        self.load_first(context, core, &tried).await?;
         self.is_loaded.send_replace(true);
-        let url = asking.urls.join(",");
+        let url = context.urls.join(",");
         terminal.line(format!(
             "serving {} at {url}\nconsole: {url}/console/",
             self.root.display()
@@ -133,8 +133,8 @@ impl ServedFiles {
             if times != self.mirror.save_times() {
                 continue;
             }
-            revoke_tokens(asking, core).await?;
-            terminal.note(match self.mirror.load(asking, &times, false).await {
+            revoke_tokens(context, core).await?;
+            terminal.note(match self.mirror.load(context, &times, false).await {
                 Ok(changed) if changed.is_empty() => "loaded: nothing changed".into(),
                 Ok(changed) => format!("loaded: {}", names(&changed)),
                 Err(failure) => failure.hint("The last good state is still served.").text(),
@@ -152,7 +152,7 @@ fn names(objects: &[ObjectId]) -> String {
 }
 
 /// The first token turns authentication on, and the files could then no longer be loaded.
-async fn revoke_tokens(asking: &Asking, core: &Core) -> Result<(), Failure> {
+async fn revoke_tokens(context: &CliContext, core: &Core) -> Result<(), Failure> {
     let view = core.view();
     let tokens = view.objects(Kind::Token, None, None);
     let writes =
@@ -161,14 +161,14 @@ async fn revoke_tokens(asking: &Asking, core: &Core) -> Result<(), Failure> {
     if request.writes.is_empty() {
         return Ok(());
     }
-    match core.submit(request, asking.timeout).await {
+    match core.submit(request, context.timeout).await {
         Ok(Outcome::Written { version, .. }) => {
             // The next request must find them gone. If the node has stopped, that request says so.
             let _ = core
                 .views()
                 .wait_for(|view| view.version() >= version)
                 .await;
-            asking
+            context
                 .terminal
                 .note("removed the tokens: a node that serves files has no authentication");
             Ok(())

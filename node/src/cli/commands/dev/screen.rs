@@ -9,7 +9,7 @@ use std::path::Path;
 use pennon_cli::commands::lists::{describe, status};
 use pennon_cli::failure::Failure;
 use pennon_cli::output::terminal::{Cell, Paint, counted, cut, shown};
-use pennon_cli::remote::connection::{Asking, URL_DEFAULT};
+use pennon_cli::remote::connection::{CliContext, URL_DEFAULT};
 use pennon_client::Version;
 use pennon_client::api::Object;
 use pennon_raft_store::command::Kind;
@@ -38,41 +38,41 @@ const ENVIRONMENT: &str = "production";
 const EXPERIMENT: &str = "search.similar-items";
 
 /// Where the cluster is.
-async fn head(asking: &Asking, data: &Path, version: Version) -> Result<Vec<String>, Failure> {
-    let cluster = asking.admin.cluster().await?;
+async fn head(context: &CliContext, data: &Path, version: Version) -> Result<Vec<String>, Failure> {
+    let cluster = context.admin.cluster().await?;
     let identity = format!("{}, version {version}", shown(&cluster.cluster_id));
-    Ok(places(asking, data, cluster.members.len(), Some(identity)))
+    Ok(places(context, data, cluster.members.len(), Some(identity)))
 }
 
 /// The screen of a cluster with tokens, which this process cannot read.
-pub(super) fn closed(asking: &Asking, data: &Path, is_demo: bool) -> String {
-    let mut lines = places(asking, data, asking.urls.len(), None);
+pub(super) fn closed(context: &CliContext, data: &Path, is_demo: bool) -> String {
+    let mut lines = places(context, data, context.urls.len(), None);
     lines.push("  Authentication is on: give the console and the CLI one of its tokens.".into());
     if is_demo {
         lines.push("  The sample clients have none, so there is no sample traffic.".into());
     }
-    lines.extend(last(asking));
+    lines.extend(last(context));
     lines.join("\n")
 }
 
-fn places(asking: &Asking, data: &Path, nodes: usize, cluster: Option<String>) -> Vec<String> {
+fn places(context: &CliContext, data: &Path, nodes: usize, cluster: Option<String>) -> Vec<String> {
     let mut lines = vec![
         String::new(),
         format!(
             "{}  {} in this process",
-            asking.terminal.paint("Pennon is ready.", Paint::Good),
+            context.terminal.paint("Pennon is ready.", Paint::Good),
             counted(nodes, "node")
         ),
         String::new(),
     ];
-    for (n, urls) in asking.urls.chunks(URLS_PER_LINE).enumerate() {
+    for (n, urls) in context.urls.chunks(URLS_PER_LINE).enumerate() {
         lines.push(format!(
             "  {:<7}  {}",
             if n == 0 { "API" } else { "" },
             urls.join(" ")
         ));
     }
-    let first = asking.urls.first().map_or(URL_DEFAULT, String::as_str);
+    let first = context.urls.first().map_or(URL_DEFAULT, String::as_str);
     lines.push(format!("  console  {first}/ in a browser"));
     lines.extend(cluster.map(|cluster| format!("  cluster  {cluster}")));
     lines.push(format!("  data     {}, kept between runs", data.display()));
@@ -81,58 +81,66 @@ fn places(asking: &Asking, data: &Path, nodes: usize, cluster: Option<String>) -
 }
 
 /// The screen of `--demo`. `is_new` says whether its rollouts and its kill switch are still to come.
-pub(super) async fn demo(asking: &Asking, data: &Path, is_new: bool) -> Result<String, Failure> {
-    let version = asking.list(Kind::Environment, None).await?.version;
-    let mut lines = head(asking, data, version).await?;
+pub(super) async fn demo(
+    context: &CliContext,
+    data: &Path,
+    is_new: bool,
+) -> Result<String, Failure> {
+    let version = context.list(Kind::Environment, None).await?.version;
+    let mut lines = head(context, data, version).await?;
     lines.push("  Five sample clients of an online shop send sample traffic.".into());
     lines.push(match is_new {
         true => "  Open the console, and watch two rollouts and a kill switch.".into(),
         false => "  To see the rollouts again, stop, delete the data and start again.".into(),
     });
     lines.push(String::new());
-    lines.extend(heading(asking, "Try, in another terminal:"));
+    lines.extend(heading(context, "Try, in another terminal:"));
     lines.extend([
         format!("  pennon pending list --all --env {ENVIRONMENT}"),
         format!("  pennon flag disable {FLAG} --env {ENVIRONMENT} --ack delivered"),
         format!("  pennon flag usage {FLAG} --env {ENVIRONMENT}"),
         "  pennon doctor".to_owned(),
     ]);
-    lines.extend(last(asking));
+    lines.extend(last(context));
     lines.push(String::new());
     Ok(lines.join("\n"))
 }
 
 /// Makes the screen from what the cluster says.
-pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Result<String, Failure> {
-    let dim = |text: &str| asking.terminal.paint(text, Paint::Dim);
-    let list = asking.list(Kind::Flag, None).await?;
+pub(crate) async fn screen(
+    context: &CliContext,
+    data: &Path,
+    sampled: bool,
+) -> Result<String, Failure> {
+    let dim = |text: &str| context.terminal.paint(text, Paint::Dim);
+    let list = context.list(Kind::Flag, None).await?;
     let flags = &list.items;
-    let mut lines = head(asking, data, list.version).await?;
-    let environments = asking.list(Kind::Environment, None).await?;
+    let mut lines = head(context, data, list.version).await?;
+    let environments = context.list(Kind::Environment, None).await?;
     let environments = Vec::from_iter(environments.items.iter().map(|one| one.key.as_str()));
     if flags.is_empty() {
         lines.push("  No flags yet.".into());
         lines.push(String::new());
-        lines.extend(first_steps(asking));
+        lines.extend(first_steps(context));
         return Ok(lines.join("\n"));
     }
     if sampled {
         lines.push(dim("  Loaded sample flags for an online shop."));
     }
-    lines.push(table(asking, flags, &environments).await?);
+    lines.push(table(context, flags, &environments).await?);
     lines.push(String::new());
     let has = |key: &str| flags.iter().any(|flag| flag.key == key);
     let has_sample = environments.contains(&ENVIRONMENT) && has(FLAG) && has(EXPERIMENT);
     lines.extend(if has_sample {
-        to_try(asking)
+        to_try(context)
     } else {
-        first_steps(asking)
+        first_steps(context)
     });
     Ok(lines.join("\n"))
 }
 
 async fn table(
-    asking: &Asking,
+    context: &CliContext,
     flags: &[Object],
     environments: &[&str],
 ) -> Result<String, Failure> {
@@ -143,7 +151,7 @@ async fn table(
     let (mut header, mut policies) = (vec!["FLAG".to_owned()], Vec::new());
     for environment in environments.into_iter().take(2) {
         header.push(cut(&environment.to_uppercase(), ENVIRONMENT_CHARS_MAX));
-        policies.push(describe(asking, Some(environment), shown).await?);
+        policies.push(describe(context, Some(environment), shown).await?);
     }
     let rows = shown.iter().map(|flag| {
         let mut row: Vec<Cell> = vec![cut(&flag.key, KEY_CHARS_MAX).into()];
@@ -152,7 +160,7 @@ async fn table(
         row
     });
     let header = Vec::from_iter(header.iter().map(String::as_str));
-    let table = asking.terminal.within(WIDTH - GAP).table(&header, rows);
+    let table = context.terminal.within(WIDTH - GAP).table(&header, rows);
     let mut table = format!("  {}", table.replace('\n', "\n  "));
     if flags.len() > FLAGS_MAX {
         table.push_str(&format!(
@@ -163,8 +171,8 @@ async fn table(
     Ok(table)
 }
 
-fn to_try(asking: &Asking) -> Vec<String> {
-    let url = asking.urls.first().map_or(URL_DEFAULT, String::as_str);
+fn to_try(context: &CliContext) -> Vec<String> {
+    let url = context.urls.first().map_or(URL_DEFAULT, String::as_str);
     let commands = [
         format!("pennon watch --env {ENVIRONMENT}"),
         format!("pennon flag disable {FLAG} --env {ENVIRONMENT}"),
@@ -174,34 +182,34 @@ fn to_try(asking: &Asking) -> Vec<String> {
         "pennon cluster status".to_owned(),
         format!("curl -N '{url}/v1/environments/{ENVIRONMENT}/stream'"),
     ];
-    let mut lines = heading(asking, "Try, in another terminal:");
+    let mut lines = heading(context, "Try, in another terminal:");
     lines.extend(commands.iter().map(|command| format!("  {command}")));
     lines.push(String::new());
-    lines.extend(heading(asking, "In a Rust program (crate pennon-client):"));
+    lines.extend(heading(context, "In a Rust program (crate pennon-client):"));
     lines.extend([
         format!("  let flags = Client::builder([\"{url}\"])"),
         format!("      .environment(\"{ENVIRONMENT}\").connect().await?;"),
         "  let user = Subject::new(\"user-42\").with(\"country\", \"DE\");".to_owned(),
         format!("  if flags.is_enabled(\"{FLAG}\", &user) {{ /* … */ }}"),
     ]);
-    lines.extend(last(asking));
+    lines.extend(last(context));
     lines
 }
 
-fn first_steps(asking: &Asking) -> Vec<String> {
-    let mut lines = heading(asking, "Try, in another terminal:");
+fn first_steps(context: &CliContext) -> Vec<String> {
+    let mut lines = heading(context, "Try, in another terminal:");
     lines.extend([
         format!("  pennon env create {ENVIRONMENT}"),
         format!("  pennon flag create {FLAG}"),
         format!("  pennon flag enable {FLAG} --env {ENVIRONMENT}"),
     ]);
-    lines.extend(last(asking));
+    lines.extend(last(context));
     lines
 }
 
-fn heading(asking: &Asking, text: &str) -> Vec<String> {
-    let mut lines = vec![asking.terminal.paint(text, Paint::Bold)];
-    let url = asking.urls.first().map_or(URL_DEFAULT, String::as_str);
+fn heading(context: &CliContext, text: &str) -> Vec<String> {
+    let mut lines = vec![context.terminal.paint(text, Paint::Bold)];
+    let url = context.urls.first().map_or(URL_DEFAULT, String::as_str);
     if text.starts_with("Try") {
         lines.extend(std::env::args_os().next().and_then(alias));
         if url != URL_DEFAULT {
@@ -224,9 +232,9 @@ fn alias(called: OsString) -> Option<String> {
     (is_plain && line.chars().count() <= WIDTH).then_some(line)
 }
 
-fn last(asking: &Asking) -> Vec<String> {
+fn last(context: &CliContext) -> Vec<String> {
     vec![
         String::new(),
-        asking.terminal.paint("Press Ctrl-C to stop.", Paint::Dim),
+        context.terminal.paint("Press Ctrl-C to stop.", Paint::Dim),
     ]
 }

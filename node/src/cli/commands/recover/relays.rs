@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use http::{HeaderMap, Method};
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::terminal::shown;
-use pennon_cli::remote::connection::{Asking, URL_DEFAULT};
+use pennon_cli::remote::connection::{CliContext, URL_DEFAULT};
 use pennon_client::admin::{Admin, EnvironmentSnapshot};
 use pennon_evaluator::state::FlagState;
 use pennon_evaluator::wire::HEADER_CLUSTER;
@@ -19,20 +19,20 @@ use super::ANSWER_MAX;
 /// The policies to keep off, each with the URL of the relay that says so. Each relay is tried with each of
 /// `relay_tokens`, or without those with the command's token.
 pub(super) async fn later_disables(
-    asking: &Asking,
+    context: &CliContext,
     relay_tokens: &[Option<String>],
     old: &Machine,
 ) -> Result<BTreeMap<ObjectId, String>, Failure> {
     let tokens = match relay_tokens {
-        [] => std::slice::from_ref(&asking.token),
+        [] => std::slice::from_ref(&context.token),
         given => given,
     };
-    let reads = asking
+    let reads = context
         .urls
         .iter()
-        .map(|url| read_relay(asking, url, tokens, old));
+        .map(|url| read_relay(context, url, tokens, old));
     let mut snapshots = Vec::new();
-    for (url, read) in asking.urls.iter().zip(join_all(reads).await) {
+    for (url, read) in context.urls.iter().zip(join_all(reads).await) {
         match read {
             Ok(found) => snapshots.extend(found.into_iter().map(|snapshot| (snapshot, url))),
             Err(why) if why.status().is_some() && !relay_tokens.is_empty() => {
@@ -41,12 +41,12 @@ pub(super) async fn later_disables(
                     .hint("Give a token that this relay knows, or remove it from --url."));
             }
             Err(_) if url == URL_DEFAULT => {}
-            Err(why) => asking
+            Err(why) => context
                 .terminal
                 .note(shown(&format!("cannot ask {url}: {why}"))),
         }
     }
-    warn_of_unasked(asking, &snapshots, old);
+    warn_of_unasked(context, &snapshots, old);
     snapshots.retain(|(snapshot, _)| snapshot.version() > old.version());
     // The relay with the highest version decides.
     snapshots.sort_by_key(|(snapshot, _)| snapshot.version());
@@ -96,12 +96,12 @@ fn flag_state(state: &EncodedState) -> Result<FlagState, Failure> {
 
 /// The environments that a relay of the old cluster shows to these tokens. Any other server has none.
 async fn read_relay(
-    asking: &Asking,
+    context: &CliContext,
     url: &str,
     tokens: &[Option<String>],
     old: &Machine,
 ) -> Result<Vec<EnvironmentSnapshot>, pennon_client::Error> {
-    let probe = asking.admin_for(url, None)?.with_timeout(ANSWER_MAX);
+    let probe = context.admin_for(url, None)?.with_timeout(ANSWER_MAX);
     if !is_relay(&probe).await? {
         return Ok(Vec::new());
     }
@@ -114,7 +114,7 @@ async fn read_relay(
     let mut reads = Vec::new();
     for token in tokens {
         for environment in old.environments() {
-            let admin = asking.admin_for(url, token.as_deref())?.with_stale_reads();
+            let admin = context.admin_for(url, token.as_deref())?.with_stale_reads();
             reads.push(async move { admin.snapshot(environment.as_str(), None).await });
         }
     }
@@ -127,14 +127,18 @@ async fn read_relay(
     for snapshot in &snapshots {
         let environment = snapshot.config().environment();
         let version = snapshot.version();
-        asking.terminal.note(shown(&format!(
+        context.terminal.note(shown(&format!(
             "the relay at {url} has {environment} at version {version}"
         )));
     }
     Ok(snapshots)
 }
 
-fn warn_of_unasked(asking: &Asking, snapshots: &[(EnvironmentSnapshot, &String)], old: &Machine) {
+fn warn_of_unasked(
+    context: &CliContext,
+    snapshots: &[(EnvironmentSnapshot, &String)],
+    old: &Machine,
+) {
     for environment in old.environments() {
         let mut tokens = old
             .objects(Kind::Token, None, None)
@@ -144,7 +148,7 @@ fn warn_of_unasked(asking: &Asking, snapshots: &[(EnvironmentSnapshot, &String)]
             .iter()
             .any(|(one, _)| one.config().environment() == environment);
         if has_relay && !is_read {
-            asking.terminal.note(format!(
+            context.terminal.note(format!(
                 "warning: no relay was asked about {environment}. To keep its later kill switches, \
                  delete the new directory and add --url RELAY --relay-token-file FILE."
             ));

@@ -9,7 +9,7 @@ use pennon_raft_store::values::ExperimentConfig;
 
 use super::report::{Report, quoted};
 use crate::failure::Failure;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 use crate::remote::documents::document;
 
 /// Bounds memory and requests. Further pairs of flag and experiment are not checked.
@@ -17,7 +17,7 @@ const PAIRS_MAX: usize = 1_000;
 
 /// Names the final results that new outcomes come too late for. `spans` has their first and last times, by event name.
 pub(super) async fn check_final(
-    asking: &Asking,
+    context: &CliContext,
     environment: &str,
     spans: &BTreeMap<String, [u64; 2]>,
     report: &Report,
@@ -26,7 +26,7 @@ pub(super) async fn check_final(
         return;
     }
     // A server token cannot read experiments. Their results give the same warning.
-    let Ok(experiments) = asking.list(Kind::Experiment, Some(environment)).await else {
+    let Ok(experiments) = context.list(Kind::Experiment, Some(environment)).await else {
         return;
     };
     for object in experiments.into_inner().items {
@@ -65,11 +65,11 @@ impl Exposed {
     }
 
     /// A token that may record events may be unable to read experiments, so a failure is only a warning.
-    pub(super) async fn check(&self, asking: &Asking, environment: &str, report: &Report) {
+    pub(super) async fn check(&self, context: &CliContext, environment: &str, report: &Report) {
         if self.0.is_empty() {
             return;
         }
-        if let Err(failure) = self.compare(asking, environment, report).await {
+        if let Err(failure) = self.compare(context, environment, report).await {
             let why = failure.text().replacen("error: ", "", 1);
             report.note(&format!(
                 "warning: cannot check the exposures' experiments: {why}"
@@ -79,12 +79,12 @@ impl Exposed {
 
     async fn compare(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         environment: &str,
         report: &Report,
     ) -> Result<(), Failure> {
         let mut by_flag: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        let experiments = asking.list(Kind::Experiment, Some(environment)).await?;
+        let experiments = context.list(Kind::Experiment, Some(environment)).await?;
         for object in experiments.into_inner().items {
             let config: ExperimentConfig = decode(&object.value)?;
             by_flag.entry(config.flag).or_default().insert(object.key);
@@ -92,7 +92,7 @@ impl Exposed {
         for ((flag, experiment), &(line, rows)) in &self.0 {
             let known = by_flag.entry(flag.clone()).or_default();
             if experiment.as_ref().is_none_or(|key| !known.contains(key)) {
-                known.extend(in_policy(asking, environment, flag).await?);
+                known.extend(in_policy(context, environment, flag).await?);
             }
             let keys = quoted(&Vec::from_iter(known.iter().map(String::as_str)).join(", "));
             let warning = match experiment {
@@ -115,8 +115,12 @@ impl Exposed {
 }
 
 /// A policy can have experiments that have no metrics yet, and so are not listed.
-async fn in_policy(asking: &Asking, environment: &str, flag: &str) -> Result<Vec<String>, Failure> {
-    let object = asking.find(&ObjectName::policy(environment, flag)).await?;
+async fn in_policy(
+    context: &CliContext,
+    environment: &str,
+    flag: &str,
+) -> Result<Vec<String>, Failure> {
+    let object = context.find(&ObjectName::policy(environment, flag)).await?;
     let policy: Option<Policy> = object.map(|object| document(&object.value)).transpose()?;
     let rollouts = policy.iter().flat_map(Policy::rollouts);
     let experiments = rollouts.filter_map(|(_, rollout)| rollout.experiment.as_ref());

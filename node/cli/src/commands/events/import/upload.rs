@@ -13,7 +13,7 @@ use super::report::Report;
 use crate::commands::events::writer::EventWriter;
 use crate::failure::Failure;
 use crate::output::terminal::counted;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 
 /// Two of these fit into a request.
 const BATCH_BYTES_MAX: usize = 500_000;
@@ -22,7 +22,7 @@ const THROTTLED_MAX: Duration = Duration::from_secs(120);
 const THROTTLED_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) struct Upload<'a> {
-    asking: &'a Asking,
+    context: &'a CliContext,
     report: &'a Report,
     environment: String,
     /// Events with their line numbers.
@@ -40,13 +40,13 @@ pub(super) struct Upload<'a> {
 
 impl<'a> Upload<'a> {
     pub(super) fn new(
-        asking: &'a Asking,
+        context: &'a CliContext,
         environment: &str,
         report: &'a Report,
         printer: Option<EventWriter<Stdout>>,
     ) -> Self {
         Self {
-            asking,
+            context,
             report,
             environment: environment.into(),
             batch: Vec::new(),
@@ -156,12 +156,12 @@ impl<'a> Upload<'a> {
             let sent = match only_checks {
                 true if self.is_unchecked => return Ok(ExposuresTaken::default()),
                 true => {
-                    self.asking
+                    self.context
                         .question(ops::CheckEvents::new(&self.environment, events))
                         .await
                 }
                 false => {
-                    self.asking
+                    self.context
                         .question(ops::PostEvents::new(&self.environment, events))
                         .await
                 }

@@ -12,10 +12,10 @@ use super::reader::ReadOptions;
 use super::report::{Report, quoted};
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
-use crate::remote::connection::{Asking, decode};
+use crate::remote::connection::{CliContext, decode};
 
 pub(super) struct Advance<'a> {
-    asking: &'a Asking,
+    context: &'a CliContext,
     environment: &'a str,
     until: Timestamp,
     stored: BTreeMap<String, Watermark>,
@@ -24,7 +24,7 @@ pub(super) struct Advance<'a> {
 impl<'a> Advance<'a> {
     /// Finds a wrong time or token before any event is sent.
     pub(super) async fn prepare(
-        asking: &'a Asking,
+        context: &'a CliContext,
         environment: &'a str,
         text: &str,
         options: &ReadOptions,
@@ -43,7 +43,7 @@ impl<'a> Advance<'a> {
                 "--complete-until {until} is in the future"
             )));
         }
-        let listed = asking
+        let listed = context
             .list(Kind::Watermark, Some(environment))
             .await
             .map_err(|failure| {
@@ -57,7 +57,7 @@ impl<'a> Advance<'a> {
             stored.insert(item.key, decode(&item.value)?);
         }
         Ok(Self {
-            asking,
+            context,
             environment,
             until,
             stored,
@@ -90,7 +90,7 @@ impl<'a> Advance<'a> {
             }
         }
         if !changes.is_empty() {
-            write::post(self.asking, &changes.into(), &WriteArgs::default())
+            write::post(self.context, &changes.into(), &WriteArgs::default())
                 .await
                 .map_err(|failure| {
                     failure.hint(

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::input::values::past_moment;
 use crate::output::results;
 use crate::output::terminal::shown;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use crate::remote::describe;
 
 /// The time before the first line of progress, and between the others.
@@ -67,29 +67,31 @@ struct Selection {
 }
 
 impl Results {
-    pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+    pub(super) async fn run(&self, context: &CliContext) -> Result<(), Failure> {
         let began = Instant::now();
         let progress = async {
             sleep(PROGRESS_AFTER).await;
             loop {
                 let seconds = began.elapsed().as_secs();
-                asking
+                context
                     .terminal
                     .note(format!("computing the results: {seconds} s so far"));
                 sleep(PROGRESS_EVERY).await;
             }
         };
         let body = tokio::select! {
-            fetched = self.fetch(asking, began) => fetched,
+            fetched = self.fetch(context, began) => fetched,
             never = progress => never,
         }?;
         if !self.csv {
-            let flag = describe::definition(asking, &body.flag).await;
+            let flag = describe::definition(context, &body.flag).await;
             let labelled = labelled(flag.as_ref(), (*body).clone());
-            return asking.print(&body, results::render(&asking.terminal, &labelled));
+            return context.print(&body, results::render(&context.terminal, &labelled));
         }
         for warning in &body.warnings {
-            asking.terminal.note(format!("warning: {}", shown(warning)));
+            context
+                .terminal
+                .note(format!("warning: {}", shown(warning)));
         }
         let text = results_csv::text(&body);
         let text = if io::stdout().is_terminal() {
@@ -97,13 +99,13 @@ impl Results {
         } else {
             text
         };
-        asking.terminal.line(text.trim_end())
+        context.terminal.line(text.trim_end())
     }
 
     /// A computation can outlast a request. Further requests then ask for results that are no older than the first one allowed.
     async fn fetch(
         &self,
-        asking: &Asking,
+        context: &CliContext,
         began: Instant,
     ) -> Result<Response<ExperimentResults>, Failure> {
         let listed = |keys: &[String]| Some(keys.join(",")).filter(|keys| !keys.is_empty());
@@ -120,7 +122,7 @@ impl Results {
                 .exclude(listed(&selection.exclude).as_deref())
                 .exclude_segment(selection.exclude_segment.as_deref())
                 .effect(self.target_effect.map(|percent| percent / 100.0));
-            let results = asking.call(get).await?;
+            let results = context.call(get).await?;
             if results.computing.is_none() {
                 return Ok(results);
             }

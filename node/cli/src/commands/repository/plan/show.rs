@@ -9,13 +9,16 @@ use crate::failure::Failure;
 use crate::output::differ::{self, print_lines};
 use crate::output::terminal::{Paint, SHOWN_MAX, counted, shown};
 use crate::output::warnings::describe;
-use crate::remote::connection::Asking;
+use crate::remote::connection::CliContext;
 use pennon_editing::compact::Compact;
 
 impl Plan {
     /// Prints it.
-    pub(in crate::commands::repository) fn show(&self, asking: &Asking) -> Result<(), Failure> {
-        let terminal = &asking.terminal;
+    pub(in crate::commands::repository) fn show(
+        &self,
+        context: &CliContext,
+    ) -> Result<(), Failure> {
+        let terminal = &context.terminal;
         if !terminal.is_table() {
             let objects = Vec::from_iter(self.differences.iter().map(|one| self.json(one)));
             let mut rest = json!({"same": self.same, "without_file": self.without_file.len(), "kept": self.kept, "not_applied": self.not_applied});
