@@ -1,4 +1,4 @@
-//! Ground state to EvaluationState.
+//! Source configuration to EvaluationState.
 //!
 //! What must hold: a pure function of its arguments, byte for byte (I4): no clock, no chance, no
 //! hash-map order. It gives a state or every fault it can find, each with a pointer into the

@@ -1,4 +1,4 @@
-//! What a flag evaluates to: ground state, compiled state, snapshots, evaluation.
+//! What a flag evaluates to: source configuration, compiled state, snapshots, evaluation.
 //!
 //! ```text
 //!  what people write                 derived, by pure functions                          the answer
@@ -11,7 +11,7 @@
 //! depends on the order of a hash map. The leader compiles; every node stores and serves the very
 //! bytes; every client loads them and decides in its own process.
 //!
-//! - [`FlagConfig`], [`TargetingPolicy`], [`SegmentPolicy`], [`Environment`]: ground state, parsed with every
+//! - [`FlagConfig`], [`TargetingPolicy`], [`SegmentPolicy`], [`Environment`]: source configuration, parsed with every
 //!   [`Fault`] in its place.
 //! - [`Extended`] parses and compiles them, and [`check_graph`] checks their references: to [`EvaluationState`], or refused.
 //! - [`EncodedState`], [`ConfigSnapshot`], [`Delta`], [`Digest`]: what is stored and sent.

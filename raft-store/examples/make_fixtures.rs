@@ -25,7 +25,7 @@ use pennon_raft_store::history::{HistoryOptions, MemoryHistory};
 use pennon_raft_store::level::Features;
 use pennon_raft_store::log::{Flushing, LogOptions};
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::raft::{
     Blocking, BoxFuture, CallError, Member, PeerTransport, Raft, RaftOptions, RaftParts, Role, Rpc,
 };
@@ -151,7 +151,7 @@ async fn everything(raft: &Raft) -> Result<()> {
 }
 
 async fn write(raft: &Raft, writes: Vec<RequestedWrite>, key: Option<&str>) -> Result<()> {
-    let mut draft = Draft::on(&raft.view());
+    let mut draft = DraftBatch::on(&raft.view());
     let request = Request {
         overrides_approval: false,
         writes,

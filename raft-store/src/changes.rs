@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 pub use crate::history::spared::{Horizon, Spared, fingerprint};
 use crate::history::{Extent, History, HistoryRecord, Keep, spared};
-use crate::machine::View;
+use crate::machine::MachineView;
 use crate::model::command::{Change, ObjectId};
 pub use crate::model::line::Line;
 
@@ -25,7 +25,7 @@ const WALK_LEN: usize = 32;
 pub struct Changes {
     history: Arc<dyn History>,
     /// The machine has the newest version of each large value.
-    views: watch::Receiver<View>,
+    views: watch::Receiver<MachineView>,
     /// The last large value that was resolved. Readers go from newer to older, so the next walk is short.
     resolved: Arc<Mutex<Option<Change>>>,
 }
@@ -37,7 +37,7 @@ impl std::fmt::Debug for Changes {
 }
 
 impl Changes {
-    pub(crate) fn new(history: Arc<dyn History>, views: watch::Receiver<View>) -> Self {
+    pub(crate) fn new(history: Arc<dyn History>, views: watch::Receiver<MachineView>) -> Self {
         Self {
             history,
             views,

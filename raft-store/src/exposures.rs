@@ -1,7 +1,7 @@
 //! Exposures: "subject S saw variant V of flag F at version N", each counted once by its event id (I10).
 //!
 //! A set that only grows needs no consensus, so this stays beside the Raft log: every node has a store of
-//! its own, takes events in any order, and what one of them missed it copies from another. Ground state,
+//! its own, takes events in any order, and what one of them missed it copies from another. Source configuration,
 //! but of a kind of its own: it decides nothing, and cannot be made anew from the log.
 //!
 //! What must hold:

@@ -1,7 +1,7 @@
 //! The replicated half of Pennon: what is written, how it is decided, and where it is kept.
 //!
 //! ```text
-//!  Request ────────plan──► Item ──Batch──► Raft log ──► Machine::apply ──► View (ground state,
+//!  Request ────────plan──► Item ──Batch──► Raft log ──► Machine::apply ──► View (source configuration,
 //!   (what people ask)      (decided and     (log/,       (pure, total,      compiled states,
 //!                           compiled)        vote)        same everywhere)   digest, one version)
 //! ```
@@ -33,5 +33,5 @@ mod storage;
 
 pub use consensus::{dice, raft};
 pub use model::fields::raw_fields;
-pub use model::{command, level, merge, values, window};
+pub use model::{command, deduplication, level, merge, values};
 pub use storage::{codec, directory, disk, identity, log, snapshot_file, tail, vote};

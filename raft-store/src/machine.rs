@@ -1,16 +1,16 @@
 //! The replicated state machine: pure, total, the same on every node.
 //!
-//! `apply` is the one function that changes ground state. It is given a committed entry and
+//! `apply` is the one function that changes source configuration. It is given a committed entry and
 //! answers with the outcome of every change set in it; it has no clock, no randomness, no IO, and
 //! no way to fail. Bytes it cannot read become a refusal that every node gives alike (I11).
 //!
-//! Ground state: objects (JSON text with version, time and author), the request-id window, the
+//! Source configuration: objects (JSON text with version, time and author), the request-id window, the
 //! leader's time, `version_base`, the feature level (`level`). Derived, carried in the same entry by the leader and stored as
 //! its very bytes (I4): compiled states, their digest, who uses whom, the ring of recent changes.
 //! Derived by each machine for itself, and in no digest: the limits in force, which flags have
 //! which tag, what tokens allow (`derived`).
 //!
-//! Cloning a `Machine` is cheap (persistent maps): the published [`View`], a snapshot being
+//! Cloning a `Machine` is cheap (persistent maps): the published [`MachineView`], a snapshot being
 //! written and the Writer's draft are all clones.
 
 mod application;
@@ -40,8 +40,8 @@ use crate::model::command::{
     Batch, Change, ClusterId, Command, CompiledChange, Item, Kind, ObjectId, Origin, Outcome,
     Refusal, Verdict, Write, WriteResult,
 };
+use crate::model::deduplication::{DeduplicationTable, Known};
 use crate::model::level::{self, Features};
-use crate::model::window::{Known, Window};
 use crate::storage::codec;
 use crate::storage::log::LogId;
 
@@ -60,9 +60,9 @@ pub const COMMAND_FORMAT: u8 = 1;
 pub const RECENT_MAX: usize = 4096;
 
 /// An immutable machine at one version, shared by everybody who reads.
-pub type View = Arc<Machine>;
+pub type MachineView = Arc<Machine>;
 
-/// One object of ground state.
+/// One object of source configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Object {
     /// The version of the write that made it.
@@ -164,7 +164,7 @@ pub struct Machine {
     objects: OrdMap<ObjectId, Arc<Object>>,
     environments: OrdMap<EnvironmentKey, Compiled>,
     users: OrdMap<(EnvironmentKey, StateKey), OrdSet<StateKey>>,
-    window: Window,
+    window: DeduplicationTable,
     digest: Digest,
     flags: usize,
     limits: Limits,
@@ -218,7 +218,7 @@ impl Machine {
             objects: OrdMap::new(),
             environments: OrdMap::new(),
             users: OrdMap::new(),
-            window: Window::default(),
+            window: DeduplicationTable::default(),
             digest: Digest::default(),
             flags: 0,
             limits: Limits::DEFAULT,
@@ -624,13 +624,13 @@ impl Machine {
         self.time_ms
     }
 
-    /// The digest over all ground state and all compiled states.
+    /// The digest over all source configuration and all compiled states.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 
     /// The request-id window.
-    pub fn window(&self) -> &Window {
+    pub fn window(&self) -> &DeduplicationTable {
         &self.window
     }
 

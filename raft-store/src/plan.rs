@@ -1,7 +1,7 @@
 //! The leader's decision about a change set (D2): check it, compile what follows from it, and say
 //! in advance what every node will answer.
 //!
-//! A [`Draft`] is a clone of the machine that the Writer adds change sets to, one after the other;
+//! A [`DraftBatch`] is a clone of the machine that the Writer adds change sets to, one after the other;
 //! what it makes becomes one entry. Values are parsed, validated and compiled here and nowhere
 //! else, so `apply` never depends on what a release can parse. Whatever is refused leaves the
 //! draft as it was.
@@ -53,10 +53,10 @@ use crate::machine::{Machine, Object, UNPACKED_LEN_MAX};
 use crate::model::command::{
     Batch, CompiledChange, Item, Kind, ObjectId, Outcome, Refusal, Verdict, Write, WriteResult,
 };
+use crate::model::deduplication::Known;
 use crate::model::kind::parse_flag;
 use crate::model::level;
 use crate::model::values::PendingChange;
-use crate::model::window::Known;
 
 use self::approvals::Approved;
 pub use self::binding::{expected_effect, expected_effects};
@@ -105,7 +105,7 @@ pub enum Planned {
 }
 
 /// A machine with the batch so far applied.
-pub struct Draft {
+pub struct DraftBatch {
     machine: Machine,
     base: Version,
     version: Version,
@@ -119,7 +119,7 @@ pub struct Draft {
     is_bounded: bool,
 }
 
-impl Draft {
+impl DraftBatch {
     /// Starts a batch on a machine.
     pub fn on(machine: &Machine) -> Self {
         Self {
@@ -543,7 +543,7 @@ impl Draft {
         Ok(Some(text.into()))
     }
 
-    /// Compiles every state that the writes can change, against the ground state after them.
+    /// Compiles every state that the writes can change, against the source configuration after them.
     fn compile(
         &self,
         next: &Machine,

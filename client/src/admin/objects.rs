@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::receipts::Delivery;
 use crate::api::{self, Encode, ObjectName, ops};
 
-/// One object of ground state.
+/// One object of source configuration.
 ///
 /// ```
 /// use pennon_client::admin::Resource;
@@ -213,7 +213,7 @@ impl From<&Resource> for ObjectName {
     }
 }
 
-/// The kinds of ground state.
+/// The kinds of source configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// FlagConfigs.

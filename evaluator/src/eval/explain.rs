@@ -2,7 +2,7 @@
 //!
 //! What must hold: explaining *is* deciding, by the functions of `decide.rs`, with somebody who
 //! writes down what they pass; so the explained decision cannot be another one (I7). What is
-//! written down is in the words of the ground state, read back from the compiled states. The steps
+//! written down is in the words of the source configuration, read back from the compiled states. The steps
 //! are bounded by [`STEPS_MAX`]; an evaluation that passes more is still decided to its end.
 //!
 //! Only what was looked at is there: the first clause that does not hold ends a rule, the first rule

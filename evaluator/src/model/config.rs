@@ -1,4 +1,4 @@
-//! FlagConfig, Environment, Application and settings as people write them. Ground state.
+//! FlagConfig, Environment, Application and settings as people write them. Source configuration.
 //!
 //! What must hold: parsing collects every fault with its place and gives a value only when there
 //! is none; a FlagConfig that was parsed is sound in itself (its off variant exists, its values
@@ -85,7 +85,7 @@ impl OnStale {
     }
 }
 
-/// What a flag is. Ground state, one per flag, shared by all environments.
+/// What a flag is. Source configuration, one per flag, shared by all environments.
 ///
 /// ```
 /// use pennon_evaluator::{Extended, FlagConfig, FlagKey};
@@ -200,7 +200,7 @@ impl FlagConfig {
     }
 }
 
-/// What an environment is. Ground state.
+/// What an environment is. Source configuration.
 ///
 /// ```
 /// use pennon_evaluator::{Environment, EnvironmentKey};
@@ -295,7 +295,7 @@ impl Default for Environment {
     }
 }
 
-/// What one application needs: the flags with any of its tags, and whatever those use. Ground state.
+/// What one application needs: the flags with any of its tags, and whatever those use. Source configuration.
 ///
 /// ```
 /// use pennon_evaluator::{Application, ApplicationKey};
@@ -367,7 +367,7 @@ impl Application {
     }
 }
 
-/// Something that is set once for a whole cluster. Ground state, one object per name.
+/// Something that is set once for a whole cluster. Source configuration, one object per name.
 ///
 /// ```
 /// use pennon_evaluator::Setting;

@@ -24,7 +24,7 @@ pub const WEIGHT_SUM_MAX: u32 = (1 << 31) - 1;
 /// The number of slots of a layer.
 pub const LAYER_SLOTS: u32 = 10_000;
 
-/// What a flag does in one environment. Ground state.
+/// What a flag does in one environment. Source configuration.
 ///
 /// ```
 /// use pennon_evaluator::{Extended, TargetingPolicy};
@@ -303,7 +303,7 @@ impl fmt::Display for Op {
     }
 }
 
-/// Who belongs to a segment in one environment. Ground state. Excluded beats included beats rules.
+/// Who belongs to a segment in one environment. Source configuration. Excluded beats included beats rules.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct SegmentPolicy {
     /// Subject keys that belong to it.

@@ -1,4 +1,4 @@
-//! Tokens: who may do what in a cluster (I12). Ground state, shared by node and client.
+//! Tokens: who may do what in a cluster (I12). Source configuration, shared by node and client.
 //!
 //! A token is a text, `pn_<kind>_<id>_<secret>`, that only its holder has. The cluster stores what it allows
 //! and its SHA-256, so nothing that is stored, copied or logged opens anything.
@@ -220,7 +220,7 @@ impl fmt::Debug for SecretHash {
     }
 }
 
-/// What a token allows, as people write it. Ground state.
+/// What a token allows, as people write it. Source configuration.
 ///
 /// ```
 /// use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind};

@@ -1,7 +1,7 @@
 //! EvaluationState as JSON for people and for other languages.
 //!
 //! What must hold: everything that decides an evaluation is shown, with names instead of indexes,
-//! in the words of the ground state. Field order is fixed.
+//! in the words of the source configuration. Field order is fixed.
 
 use serde_json::{Map, Value, json};
 use smol_str::SmolStr;

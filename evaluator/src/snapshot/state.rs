@@ -1,6 +1,6 @@
 //! EvaluationState: the compiled form of one flag or one segment in one environment. Derived.
 //!
-//! What must hold: it is a pure function of ground state (`compile.rs`) and stands for itself:
+//! What must hold: it is a pure function of source configuration (`compile.rs`) and stands for itself:
 //! evaluation needs no source, and of other states only those that `uses` names. Names of variants
 //! and segments are resolved to indexes, lists that are searched are sorted, numbers and semantic
 //! versions are parsed. Two equal states have equal bytes (I4).

@@ -1,4 +1,4 @@
-//! What the tests share: a small cluster's worth of ground state as JSON, and its compilation.
+//! What the tests share: a small cluster's worth of source configuration as JSON, and its compilation.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -36,7 +36,7 @@ pub(crate) fn serving(variant: &str) -> Value {
     json!({"enabled": true, "default": {"variant": variant}})
 }
 
-/// Ground state of one environment. Flags and segments with the version they changed at.
+/// Source configuration of one environment. Flags and segments with the version they changed at.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct World {
     pub(crate) flags: BTreeMap<String, (u64, Value, Value)>,

@@ -25,7 +25,7 @@ const FATAL: [&str; 4] = [
     "panicked at",
     "this node stops",
     "the storage ended",
-    "is not what its ground state compiles to",
+    "is not what its source configuration compiles to",
 ];
 
 /// What a node says once it serves.

@@ -1,11 +1,11 @@
-//! I4: what a node serves at a version is what the ground state at that version compiles to.
+//! I4: what a node serves at a version is what the source configuration at that version compiles to.
 //!
-//! The ground state comes from the objects themselves, read as of a version; it is compiled here,
+//! The source configuration comes from the objects themselves, read as of a version; it is compiled here,
 //! with the evaluator's public functions, and every state is given the version of the newest object
 //! it came from. The digest (the sum of the hashes of all states' bytes) has to be that which every
-//! node, snapshot and delta named for that environment and version. Also without any ground state:
+//! node, snapshot and delta named for that environment and version. Also without any source configuration:
 //! all digests that were named for one environment and version are one, and so are the digests of
-//! the nodes' own ground state at one version.
+//! the nodes' own source configuration at one version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::history::{Event, GroundAt, GroundObject, NodeDigest, ServedAt, Stream
 /// How I4 can be broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// The ground state compiles to another digest than was named.
+    /// The source configuration compiles to another digest than was named.
     OtherDigest,
     /// A state was made at another version than the newest object it comes from.
     OtherOrigin,
@@ -31,7 +31,7 @@ pub enum Rule {
     DoesNotCompile,
     /// Two digests were named for one environment and version.
     TwoDigests,
-    /// Two nodes have different ground states at one version.
+    /// Two nodes have different source configurations at one version.
     NodesDiffer,
 }
 
@@ -42,7 +42,7 @@ struct Named {
     place: Place,
 }
 
-/// Judges a history. Fewer than `recomputed_min` ground states that somebody also served show too
+/// Judges a history. Fewer than `recomputed_min` source configurations that somebody also served show too
 /// little.
 pub fn check(events: &[Event], recomputed_min: usize) -> Verdict<Rule> {
     let mut complaints = Complaints::default();
@@ -80,7 +80,7 @@ pub fn check(events: &[Event], recomputed_min: usize) -> Verdict<Rule> {
     })
 }
 
-/// Compiles the ground state of an environment.
+/// Compiles the source configuration of an environment.
 ///
 /// # Errors
 /// When something in it cannot be compiled, or is no key or version.
@@ -105,7 +105,7 @@ pub fn compile(ground: &GroundAt) -> Result<ConfigSnapshot, String> {
     ConfigSnapshot::new(environment, version, states).map_err(|why| bad(&why))
 }
 
-/// The objects of a ground state, by kind and key.
+/// The objects of a source configuration, by kind and key.
 struct Objects<'a>(BTreeMap<(&'a str, &'a str), &'a GroundObject>);
 
 impl References for Objects<'_> {
@@ -386,7 +386,7 @@ mod tests {
         let events = [Event::Ground(after.clone()), Event::Served(stale.clone())];
         let verdict = judge(&events);
         assert!(matches!(verdict, Verdict::Invalid(c) if c.name(Rule::OtherDigest)));
-        // Also without the ground state, because another node served the right one.
+        // Also without the source configuration, because another node served the right one.
         let events = [Event::Served(served(&after, 0)), Event::Served(stale)];
         let verdict = judge(&events);
         assert!(matches!(verdict, Verdict::Invalid(c) if c.name(Rule::TwoDigests)));

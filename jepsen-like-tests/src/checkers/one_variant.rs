@@ -6,7 +6,7 @@
 //! a difference happened between two snapshots that agree in it. Answers that fell back to the
 //! caller's default are left out; they are judged for freshness elsewhere.
 //!
-//! Where the ground state at the version of a snapshot is in the history, the answer is computed
+//! Where the source configuration at the version of a snapshot is in the history, the answer is computed
 //! anew from it. The evaluator itself is compared with a slow one that shares no code with it, in
 //! its own tests (`evaluator/tests/reference.rs`); here the question is whether a client that came
 //! to a version over streams, caches and reconnects decides as that version says.
@@ -29,7 +29,7 @@ pub enum Rule {
     TwoVariants,
     /// Two answers although the flag and all it uses had not changed.
     ChangedWithoutChange,
-    /// Another answer than that of the ground state at that version.
+    /// Another answer than that of the source configuration at that version.
     OtherThanReference,
 }
 
@@ -139,7 +139,7 @@ fn answer(one: &Evaluation) -> (Option<&str>, Option<&str>, &str, u64) {
     (variant, value, &one.reason, one.config_version)
 }
 
-/// Computes answers anew where there is a ground state. Returns how many.
+/// Computes answers anew where there is a source configuration. Returns how many.
 fn check_reference(
     events: &[Event],
     evaluations: &[&Evaluation],
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
     use crate::checkers::sample;
 
-    /// Three clients evaluate for some subjects at two versions, with the ground state of both.
+    /// Three clients evaluate for some subjects at two versions, with the source configuration of both.
     fn story() -> Vec<Event> {
         let mut events = vec![
             Event::Ground(sample::ground(9, "on")),
@@ -263,7 +263,7 @@ mod tests {
             one.variant = Some("other".into());
         });
         assert_eq!(change, [Rule::ChangedWithoutChange]);
-        // Nobody else was asked: only the ground state tells.
+        // Nobody else was asked: only the source configuration tells.
         let mut events = story();
         events.retain(|event| !matches!(event, Event::Evaluation(one) if one.client > 0));
         let Some(Event::Evaluation(one)) = events.last_mut() else {

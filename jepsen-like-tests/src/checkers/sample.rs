@@ -209,7 +209,7 @@ pub(crate) fn subject(key: &str) -> SubjectSeen {
     }
 }
 
-/// What a client evaluates at the version of a ground state.
+/// What a client evaluates at the version of a source configuration.
 pub(crate) fn evaluation(ground: &GroundAt, client: u32, subject: &str) -> Evaluation {
     let snapshot = Snapshot::load(&faithful::compile(ground).unwrap()).unwrap();
     let found = snapshot.evaluate("f", &Subject::new(subject));

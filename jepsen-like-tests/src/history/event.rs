@@ -39,13 +39,13 @@ pub enum Event {
     Node(NodeEvent),
     /// The run entered another phase.
     Phase(PhaseEvent),
-    /// The ground state of an environment at one version.
+    /// The source configuration of an environment at one version.
     Ground(GroundAt),
     /// What a node served for an environment at one version.
     Served(ServedAt),
     /// A register and its history after everything was healed.
     Final(FinalRead),
-    /// The digest of a node's ground state.
+    /// The digest of a node's source configuration.
     Digest(NodeDigest),
     /// Exposures that were sent, once.
     ExposuresSent(ExposuresSent),
@@ -477,7 +477,7 @@ pub struct GroundAt {
     pub objects: Vec<GroundObject>,
 }
 
-/// One object of ground state.
+/// One object of source configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroundObject {
     /// `flag`, `policy` or `segment`.

@@ -39,7 +39,7 @@ const RECEIPT_WAIT: Duration = Duration::from_millis(800);
 const READING: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(20));
 /// How often a set without an answer is sent again.
 const RETRIES_MAX: u32 = 3;
-/// Versions whose ground state is read after the run.
+/// Versions whose source configuration is read after the run.
 const GROUNDS_MAX: usize = 12;
 
 /// The key of a pair's flag and segment.

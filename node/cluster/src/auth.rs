@@ -17,7 +17,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue};
 pub use pennon_editing::caller::Caller;
 use pennon_evaluator::{SecretHash, TokenId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use tokio::time::Instant;
 
 use crate::clock::Clock;
@@ -95,7 +95,7 @@ impl AdminTokens {
     }
 
     /// Finds out who shows this text; `None` when nobody is known by it here.
-    pub fn caller(&self, text: &str, view: Option<&View>) -> Option<Caller> {
+    pub fn caller(&self, text: &str, view: Option<&MachineView>) -> Option<Caller> {
         let hash = SecretHash::of(text);
         if self.has(hash) {
             return Some(Caller::Operator);

@@ -13,7 +13,7 @@ use pennon_raft_store::command::{ClusterId, Command, Expected, ObjectId, Origin}
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use serde_json::{Value, json};
 
 const ROUNDS: usize = 7;
@@ -72,7 +72,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut machine = Machine::new(ClusterId::new(1));
     let raise = codec::encode(COMMAND_FORMAT, &Command::Raise(FEATURE_LEVEL))?;
     machine.apply(LogId { term: 1, index: 1 }, Entry::Command(&raise));
-    let mut draft = Draft::on(&machine).unbounded();
+    let mut draft = DraftBatch::on(&machine).unbounded();
     if let Planned::Answered(outcome) = draft.plan(&request(values)) {
         return Err(format!("{outcome:?}").into());
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pennon_evaluator::{SecretHash, Token, TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
-use pennon_raft_store::machine::{Machine, View};
+use pennon_raft_store::machine::{Machine, MachineView};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{AppliedFile, PendingChange, PendingScope, StoredValue};
 
@@ -33,7 +33,7 @@ impl Caller {
     }
 
     /// The caller that a channel was made for.
-    pub fn of_channel(channel: &str, environment: &str, view: &View) -> Option<Self> {
+    pub fn of_channel(channel: &str, environment: &str, view: &MachineView) -> Option<Self> {
         let (id, _) = channel.split_once('.')?;
         let caller = Self::Holder(view.token(id)?.clone());
         // Hashes compare in constant time.

@@ -6,7 +6,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault};
 use pennon_raft_store::command::{Kind, ObjectId, Outcome, Refusal};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{PendingAction, PendingChange};
 
 use crate::caller::Caller;
@@ -45,11 +45,11 @@ pub(crate) fn omission(
 
 /// Why the next step of a pending change would be refused now.
 pub(crate) fn why_inapplicable(view: &Machine, caller: &Caller, key: &str) -> Option<String> {
-    let why = Draft::on(view).why_inapplicable(key)?;
+    let why = DraftBatch::on(view).why_inapplicable(key)?;
     let Some(part) = visible_part(view, caller) else {
         return Some(why);
     };
-    let visible = Draft::on(&part).why_inapplicable(key);
+    let visible = DraftBatch::on(&part).why_inapplicable(key);
     Some(visible.unwrap_or_else(|| format!("something in {ELSEWHERE} stops it")))
 }
 
@@ -101,7 +101,7 @@ pub fn visible_refusal(
     let mut request = request.clone();
     request.origin.request = None;
     request.overrides_approval = true;
-    match Draft::on(&part).unbounded().at(now_ms).plan(&request) {
+    match DraftBatch::on(&part).unbounded().at(now_ms).plan(&request) {
         Planned::Answered(Outcome::Refused { refusal, .. }) => refusal,
         _ => vague,
     }

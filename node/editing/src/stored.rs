@@ -6,7 +6,7 @@ use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{CompiledChange, Expected, Kind, ObjectId, Origin, Verdict};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{Metric, StoredValue};
 use serde_json::Value;
 
@@ -189,7 +189,7 @@ pub(crate) fn with_values(
     );
     // Nothing is stored, so no approval is needed.
     request.overrides_approval = true;
-    let mut draft = Draft::on(view).unbounded().at(now_ms);
+    let mut draft = DraftBatch::on(view).unbounded().at(now_ms);
     let Planned::Batched(item, _) = draft.plan(&request) else {
         return None;
     };

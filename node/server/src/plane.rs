@@ -13,7 +13,7 @@ use pennon_fleet::roster::LocalSessions;
 use pennon_fleet::streams::hub::{self, Hub, Streaming, Subscription};
 use pennon_fleet::usage::UsageSink;
 use pennon_raft_store::command::ClusterId;
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::raft::Blocking;
 use tokio_util::sync::CancellationToken;
 
@@ -38,7 +38,7 @@ pub(crate) struct DataPlane {
 }
 
 impl DataPlane {
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> MachineView {
         self.confirm.view()
     }
 
@@ -78,7 +78,7 @@ impl DataPlane {
         let _ = self.proved(within.min(left)).await;
     }
 
-    pub(crate) async fn confirmed(&self, within: Duration) -> Result<View, ReadError> {
+    pub(crate) async fn confirmed(&self, within: Duration) -> Result<MachineView, ReadError> {
         self.confirm.confirmed(within).await
     }
 
@@ -86,7 +86,7 @@ impl DataPlane {
         &self,
         version: Version,
         within: Duration,
-    ) -> Result<View, ReadError> {
+    ) -> Result<MachineView, ReadError> {
         self.confirm.at_least(version, within).await
     }
 
@@ -97,7 +97,7 @@ impl DataPlane {
     /// The environment ready for evaluation at the version of this view or a later one. Each version is loaded once.
     pub(crate) fn snapshot(
         &self,
-        view: &View,
+        view: &MachineView,
         environment: &EnvironmentKey,
     ) -> Option<Arc<Snapshot>> {
         let mut loaded = self.loaded();
@@ -113,7 +113,7 @@ impl DataPlane {
     /// The same if that takes no time.
     pub(crate) fn loaded_snapshot(
         &self,
-        view: &View,
+        view: &MachineView,
         environment: &EnvironmentKey,
     ) -> Option<Arc<Snapshot>> {
         self.cached_snapshot(environment)

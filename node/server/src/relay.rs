@@ -21,7 +21,7 @@ use pennon_events::exposures::recorder::Recorder;
 use pennon_fleet::roster::LocalSessions;
 use pennon_fleet::streams::hub::Hub;
 use pennon_raft_store::command::ClusterId;
-use pennon_raft_store::machine::{Machine, View};
+use pennon_raft_store::machine::{Machine, MachineView};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -109,7 +109,7 @@ impl Relay {
         let (journal, stored) =
             opened.map_err(|why| NodeError(format!("cannot open its data directory: {why}")))?;
         let is_first = stored.is_none();
-        let views = watch::Sender::new(View::new(
+        let views = watch::Sender::new(MachineView::new(
             stored.unwrap_or_else(|| Machine::new(ClusterId::new(0))),
         ));
         let (confirm, prover) = Confirm::driven(views.subscribe());

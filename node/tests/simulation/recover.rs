@@ -7,7 +7,7 @@ use pennon_raft_store::backup::{Backup, FirstNode, Recovered, Source, VERSIONS_S
 use pennon_raft_store::command::{Change, ClusterId};
 use pennon_raft_store::disk::{Disk, Open};
 use pennon_raft_store::level::{FEATURE_LEVEL, Features};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::raft::Member;
 
 use super::*;
@@ -36,7 +36,7 @@ pub(crate) fn recovered_as(source: &Source<'_>, first: &FirstNode) -> (MemoryDis
     (disk.crash_synced(), recovered)
 }
 
-fn objects(view: &View) -> BTreeMap<ObjectId, (Version, Arc<str>)> {
+fn objects(view: &MachineView) -> BTreeMap<ObjectId, (Version, Arc<str>)> {
     let all = view.all_objects();
     all.map(|(id, object)| (id.clone(), (object.version, object.value.clone())))
         .collect()

@@ -12,7 +12,7 @@ use crate::machine::COMMAND_FORMAT;
 use crate::model::command::{Batch, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome};
 use crate::model::level::FLOOR;
 use crate::model::values::Predecessor;
-use crate::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use crate::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use crate::storage::codec;
 use crate::storage::log::LogId;
 
@@ -64,7 +64,7 @@ impl Remains<'_> {
             .clone()
             .unwrap_or_else(|| Origin::new("recover", None));
         let time_ms = unix_ms.max(self.machine.time_ms());
-        let mut draft = Draft::on(&self.machine).at(time_ms);
+        let mut draft = DraftBatch::on(&self.machine).at(time_ms);
         let item = match draft.plan(&Request::new(writes, origin)) {
             Planned::Batched(item, Outcome::Written { .. }) => item,
             Planned::Answered(Outcome::Written { .. }) => return Ok(()),

@@ -43,7 +43,7 @@ use crate::consensus::rpc::{ELECTION_DEADLINE, Envelope, Network, decode, encode
 use crate::consensus::state_machine::{Shared, StateMachine, header_of, write_records};
 use crate::consensus::types::{Payload, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 use crate::history::History;
-use crate::machine::{Answer, View};
+use crate::machine::{Answer, MachineView};
 use crate::model::command::ClusterId;
 use crate::model::level::Features;
 use crate::storage::disk::Space;
@@ -186,7 +186,7 @@ pub struct Raft {
     /// Never blocks, unlike the one in `shared`.
     space: Space,
     shared: Arc<Shared>,
-    views: watch::Receiver<View>,
+    views: watch::Receiver<MachineView>,
     statuses: watch::Receiver<Status>,
     leaders: watch::Receiver<Leader>,
     receiving: Arc<Mutex<Option<Receiving>>>,
@@ -304,12 +304,12 @@ impl Raft {
     }
 
     /// The machine as this node has applied it.
-    pub fn view(&self) -> View {
+    pub fn view(&self) -> MachineView {
         self.views.borrow().clone()
     }
 
     /// Follows the machine.
-    pub fn views(&self) -> watch::Receiver<View> {
+    pub fn views(&self) -> watch::Receiver<MachineView> {
         self.views.clone()
     }
 
@@ -399,7 +399,7 @@ impl Raft {
     ///
     /// # Errors
     /// When the machine is gone.
-    pub async fn applied(&self, index: u64) -> Result<View, ReadError> {
+    pub async fn applied(&self, index: u64) -> Result<MachineView, ReadError> {
         let mut views = self.views.clone();
         let reached = views
             .wait_for(|view| view.applied().is_some_and(|id| id.index >= index))
@@ -434,7 +434,7 @@ impl Raft {
     /// When `out` takes no more, or the history cannot be read.
     pub async fn backup<W: io::Write + Send + 'static>(
         &self,
-        view: View,
+        view: MachineView,
         out: W,
     ) -> io::Result<(W, SnapshotInfo)> {
         let membership = self

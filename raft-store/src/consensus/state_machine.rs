@@ -26,7 +26,7 @@ use crate::consensus::types::{
 };
 use crate::history::{History, HistoryRecord, Keep, spared};
 use crate::machine::{
-    Applied, Entry, Machine, MachineHead, SnapshotRecord, View, is_costly, is_large,
+    Applied, Entry, Machine, MachineHead, MachineView, SnapshotRecord, is_costly, is_large,
 };
 use crate::model::command::{Change, ClusterId};
 use crate::model::level::{Features, TooOld};
@@ -116,7 +116,7 @@ pub(crate) struct Shared {
     pub(crate) history: Arc<dyn History>,
     pub(crate) blocking: Blocking,
     pub(crate) space: Space,
-    views: watch::Sender<View>,
+    views: watch::Sender<MachineView>,
     current: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
     /// Whether another one is being made in the place of a damaged one.
     is_remaking: AtomicBool,
@@ -189,7 +189,7 @@ impl StateMachine {
         blocking: Blocking,
         space: Space,
         features: Features,
-    ) -> io::Result<(Self, watch::Receiver<View>)> {
+    ) -> io::Result<(Self, watch::Receiver<MachineView>)> {
         let newest = newest_snapshot(&snapshots, purged).map_err(io::Error::other)?;
         let (machine, membership, current) = match &newest {
             None => {

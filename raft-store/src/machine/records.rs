@@ -14,14 +14,14 @@ use crate::storage::log::LogId;
 /// in them because objects are written in their order. Grows at the end only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SnapshotRecord {
-    /// An object of ground state.
+    /// An object of source configuration.
     Object(ObjectId, Object),
     /// A compiled state: environment, key, bytes, what it uses.
     State(EnvironmentKey, StateKey, Bytes, Vec<StateKey>),
     /// When an environment last changed.
     ChangedAt(EnvironmentKey, Version),
     /// A remembered request.
-    Request(crate::model::window::Remembered),
+    Request(crate::model::deduplication::Remembered),
     /// One line of history, not part of the machine: `(object key, version, body)`.
     History(Vec<u8>, u64, Bytes),
     /// The feature level, when it was ever raised. Comes first, so that a release that knows less

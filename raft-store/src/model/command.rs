@@ -53,7 +53,7 @@ impl FromStr for ClusterId {
     }
 }
 
-/// Names one object of ground state. Ordered by kind, environment, key, so that a list is a range.
+/// Names one object of source configuration. Ordered by kind, environment, key, so that a list is a range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ObjectId {
     kind: Kind,
@@ -317,7 +317,7 @@ pub struct Batch {
 /// What a committed entry asks for. Grows at the end only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Change ground state.
+    /// Change source configuration.
     Batch(Batch),
     /// Every member knows this feature level: what needs it is allowed from here on. A lower one
     /// than the cluster's changes nothing.

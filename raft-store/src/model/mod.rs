@@ -2,6 +2,7 @@
 
 pub mod command;
 pub(crate) mod course;
+pub mod deduplication;
 pub(crate) mod fields;
 pub(crate) mod kind;
 pub mod level;
@@ -11,4 +12,3 @@ pub(crate) mod origin;
 mod refusal;
 pub(crate) mod request;
 pub mod values;
-pub mod window;

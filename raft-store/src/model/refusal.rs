@@ -51,7 +51,7 @@ pub enum Refusal {
         /// The bound.
         max: u64,
     },
-    /// The ground state is not the one that the change set is for. Answered at once, never stored.
+    /// The source configuration is not the one that the change set is for. Answered at once, never stored.
     Moved,
     /// A member runs a release that could not read the change set. Answered at once, never stored:
     /// the same request succeeds when every member knows that much.

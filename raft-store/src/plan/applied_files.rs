@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Decided, Draft};
+use super::{Decided, DraftBatch};
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
 use crate::model::request::{Operation, Request};
 use crate::model::values::{AppliedFile, StoredValue};
 
 pub(super) fn update(
-    draft: &Draft,
+    draft: &DraftBatch,
     request: &Request,
     decided: &mut Decided,
 ) -> Result<(), Refusal> {

@@ -1,7 +1,7 @@
 //! What follows from writes: which states they change, what those compile to, and who would be
 //! left with a reference to nothing.
 //!
-//! Pure functions of the ground state after the writes.
+//! Pure functions of the source configuration after the writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ pub(super) fn affected(
         .collect()
 }
 
-/// Compiles one state from the ground state of a machine, at the version `changed_at`. `None` when
+/// Compiles one state from the source configuration of a machine, at the version `changed_at`. `None` when
 /// there is nothing to compile. Used by every node to check itself (I4). Whatever the limits are
 /// now, what was accepted under others is compiled: no setting goes beyond [`Limits::GREATEST`].
 pub fn compile_one(
@@ -118,7 +118,7 @@ pub(super) fn compile_state(
     state.map(Some).map_err(in_policy)
 }
 
-/// Answers the compiler's questions from ground state.
+/// Answers the compiler's questions from source configuration.
 struct GroundReferences<'a> {
     machine: &'a Machine,
     environment: &'a EnvironmentKey,

@@ -1,11 +1,11 @@
 //! Protects what the guard of an open rollout reads.
 
-use super::{Authority, Decided, Draft, Refused};
+use super::{Authority, Decided, DraftBatch, Refused};
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
 use crate::model::values::PendingChange;
 
 pub(super) fn check(
-    draft: &Draft,
+    draft: &DraftBatch,
     decided: &Decided,
     authority: Authority<'_>,
     restores: bool,

@@ -15,7 +15,7 @@ use pennon_evaluator::document::{is_enabled, with_enabled};
 use super::approvals::parsed;
 use super::forecast::{Changes, Forecast, is_earlier};
 use super::pending::Transition;
-use super::{Authority, Decided, Draft, RuleShare, roles};
+use super::{Authority, Decided, DraftBatch, RuleShare, roles};
 use crate::machine::project_in;
 use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
 use crate::model::level::Planted;
@@ -24,14 +24,14 @@ use crate::model::values::{PendingChange, PendingOp, PendingState, PendingWrite}
 
 /// The other open changes, as far as they were looked at.
 struct Others<'a> {
-    draft: &'a Draft,
+    draft: &'a DraftBatch,
     origin: &'a Origin,
     authority: Authority<'a>,
     changes: BTreeMap<Arc<str>, Transition<'a>>,
 }
 
 pub(super) fn update(
-    draft: &Draft,
+    draft: &DraftBatch,
     request: &Request,
     authority: Authority<'_>,
     decided: &mut Decided,
@@ -107,7 +107,7 @@ pub(super) fn update(
 }
 
 fn check_not_forged(
-    draft: &Draft,
+    draft: &DraftBatch,
     authority: Authority<'_>,
     decided: &Decided,
 ) -> Result<(), Refusal> {

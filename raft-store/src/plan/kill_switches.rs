@@ -8,7 +8,7 @@ use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
 use serde_json::{Value, json};
 
 use super::approvals::parsed;
-use super::{Authority, Decided, Draft, Refused};
+use super::{Authority, Decided, DraftBatch, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
 use crate::model::level::Planted;
@@ -127,7 +127,7 @@ pub fn lifted(machine: &Machine, values: &BTreeMap<&ObjectId, Option<&str>>) -> 
 }
 
 pub(super) fn update(
-    draft: &Draft,
+    draft: &DraftBatch,
     request: &Request,
     authority: Authority<'_>,
     decided: &mut Decided,
@@ -199,7 +199,7 @@ pub(super) fn update(
 /// A lifted record as it comes back, if its policy is off afterwards and has none. It gets this version, so that it also
 /// stops the files and enables from the time in between.
 fn restored(
-    draft: &Draft,
+    draft: &DraftBatch,
     decided: &Decided,
     policy: &ObjectId,
     record: KillSwitch,
@@ -211,7 +211,7 @@ fn restored(
 }
 
 /// Refuses every write of a record but that of an undo. The node has compared its value with the history.
-fn accept_restored(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
+fn accept_restored(draft: &DraftBatch, decided: &mut Decided) -> Result<(), Refusal> {
     for at in 0..decided.writes.len() {
         let Write { object, value, .. } = &decided.writes[at];
         let record = match object.kind() {
@@ -255,7 +255,7 @@ fn check(
 }
 
 /// The policy that a guard's rollback leaves off in this entry, unless a person's record says more.
-fn rolled_back(draft: &Draft, change: &PendingChange, decided: &Decided) -> Option<ObjectId> {
+fn rolled_back(draft: &DraftBatch, change: &PendingChange, decided: &Decided) -> Option<ObjectId> {
     let is_now = change.state == PendingState::RolledBack
         && change.latest("rolled_back")?.version == draft.version.get();
     let policy = change
@@ -266,7 +266,7 @@ fn rolled_back(draft: &Draft, change: &PendingChange, decided: &Decided) -> Opti
     (is_off && draft.machine.kill_switch(&policy).is_none()).then_some(policy)
 }
 
-fn record(draft: &Draft, origin: &Origin, policy: &ObjectId) -> KillSwitch {
+fn record(draft: &DraftBatch, origin: &Origin, policy: &ObjectId) -> KillSwitch {
     let machine = &draft.machine;
     let environment = policy.environment().map(|key| key.shared());
     let settings = environment.and_then(|key| machine.object(&ObjectId::environment_object(key)));

@@ -13,10 +13,10 @@ use pennon_evaluator::{
 use serde::Deserialize;
 use serde_json::{json, value::RawValue};
 
-use super::{Decided, Draft};
+use super::{Decided, DraftBatch};
 use crate::model::command::{CompiledChange, Kind, ObjectId, Refusal};
 
-impl Draft {
+impl DraftBatch {
     /// The segment's new value, or `None` if the edit changes nothing. Notes its new state in `decided`.
     pub(super) fn edit_members(
         &self,

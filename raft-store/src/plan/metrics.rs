@@ -3,12 +3,12 @@
 use pennon_evaluator::Fault;
 
 use super::approvals::parsed;
-use super::{Decided, Draft, Refused};
+use super::{Decided, DraftBatch, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
 use crate::model::values::{Metric, StoredValue};
 
-pub(super) fn check(draft: &Draft, decided: &Decided) -> Result<(), Refused> {
+pub(super) fn check(draft: &DraftBatch, decided: &Decided) -> Result<(), Refused> {
     for Write { object, value, .. } in &decided.writes {
         if object.kind() != Kind::Metric {
             continue;

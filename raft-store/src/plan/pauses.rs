@@ -11,12 +11,12 @@ use serde_json::json;
 
 use super::phases::experiments_on;
 use super::reach::Reach;
-use super::{Decided, Draft};
+use super::{Decided, DraftBatch};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
 use crate::model::values::{ExperimentConfig, StoredValue};
 
-pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
+pub(super) fn update(draft: &DraftBatch, decided: &mut Decided) -> Result<(), Refusal> {
     let machine = &draft.machine;
     if let Some(write) = decided
         .writes

@@ -20,7 +20,7 @@ use serde_json::Value;
 pub(super) use self::steps::why_inapplicable;
 use super::approvals::{self, Approved};
 use super::forecast::is_bound_by_approval;
-use super::{Authority, Decided, Draft, Refused, expected_effects, roles};
+use super::{Authority, Decided, DraftBatch, Refused, expected_effects, roles};
 use crate::machine::Machine;
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
@@ -38,14 +38,14 @@ type Decision = Result<(Decided, Machine), Refused>;
 
 /// A pending change while one action is applied to it.
 pub(super) struct Transition<'a> {
-    pub(super) draft: &'a Draft,
+    pub(super) draft: &'a DraftBatch,
     pub(super) origin: &'a Origin,
     pub(super) id: ObjectId,
     pub(super) change: PendingChange,
 }
 
 pub(super) fn decide(
-    draft: &Draft,
+    draft: &DraftBatch,
     origin: &Origin,
     asked: &RequestedWrite,
     action: &PendingAction,

@@ -10,7 +10,7 @@ use pennon_evaluator::document::{Document, Flag, Policy, Rollout, Rule};
 use pennon_evaluator::{EnvironmentKey, Fault, StateKey, StateKind};
 use serde_json::json;
 
-use super::{Decided, Draft};
+use super::{Decided, DraftBatch};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
 use crate::model::values::{
@@ -19,7 +19,7 @@ use crate::model::values::{
 };
 
 /// Validates the written experiments, and adds or amends the writes of those whose phases change.
-pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
+pub(super) fn update(draft: &DraftBatch, decided: &mut Decided) -> Result<(), Refusal> {
     let stored = |object: &ObjectId| {
         draft
             .machine
@@ -201,7 +201,7 @@ fn advance(
     was: &[Rule],
     now: &[Rule],
     serves_the_same: bool,
-    draft: &Draft,
+    draft: &DraftBatch,
 ) {
     let design = ExperimentDesign::of(now);
     let excludes_history = std::mem::take(&mut config.excludes_history);
@@ -285,7 +285,7 @@ fn check(
     config: &ExperimentConfig,
     previous: Option<&ExperimentConfig>,
     key: &str,
-    draft: &Draft,
+    draft: &DraftBatch,
 ) -> Result<(), Fault> {
     let Some(phase) = config.phases.last() else {
         return Err(Fault::new(

@@ -4,10 +4,10 @@ use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{StateKey, StateKind};
 
 use super::approvals::parsed;
-use super::{Decided, Draft};
+use super::{Decided, DraftBatch};
 use crate::model::command::{Expected, Kind, ObjectId, Write};
 
-pub(super) fn update(draft: &Draft, decided: &mut Decided) {
+pub(super) fn update(draft: &DraftBatch, decided: &mut Decided) {
     let machine = &draft.machine;
     let deleted = decided
         .writes

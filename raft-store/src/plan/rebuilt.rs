@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Draft, Operation, Planned, Request, RequestedWrite};
+use super::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use crate::machine::Machine;
 use crate::model::command::{Expected, ObjectId, Origin, Outcome, Refusal};
 
@@ -21,7 +21,7 @@ pub fn rebuilt(
         Origin::new("", None),
     );
     request.onto = Some(empty.digest());
-    let mut draft = Draft::on(&empty).unbounded();
+    let mut draft = DraftBatch::on(&empty).unbounded();
     match draft.plan(&request) {
         Planned::Answered(Outcome::Refused { refusal, .. }) => Err(refusal),
         _ => Ok(draft.machine),

@@ -1,10 +1,10 @@
 //! Keeps watermarks from moving back or into the future, and deletes them with their environment.
 
-use super::{Decided, Draft};
+use super::{Decided, DraftBatch};
 use crate::model::command::{Expected, Kind, Refusal, Write};
 use crate::model::values::{StoredValue, Watermark, require};
 
-pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
+pub(super) fn update(draft: &DraftBatch, decided: &mut Decided) -> Result<(), Refusal> {
     let machine = &draft.machine;
     let mut orphans = Vec::new();
     for Write { object, value, .. } in &decided.writes {

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::{Decided, Draft};
+use super::{Decided, DraftBatch};
 use crate::model::command::Kind;
 use crate::model::values::{StoredValue, Webhook};
 
-pub(super) fn update(draft: &Draft, decided: &mut Decided) {
+pub(super) fn update(draft: &DraftBatch, decided: &mut Decided) {
     for write in decided
         .writes
         .iter_mut()

@@ -14,7 +14,7 @@ use pennon_raft_store::history::{History, HistoryOptions, MemoryHistory};
 use pennon_raft_store::level::Features;
 use pennon_raft_store::log::{Flushing, LogOptions};
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::raft::{
     Blocking, BoxFuture, CallError, Member, PeerTransport, Raft, RaftOptions, RaftParts, Role, Rpc,
 };
@@ -159,7 +159,7 @@ pub(crate) async fn leads(raft: &Raft) -> bool {
 
 /// Writes an object through a leader; the version it got.
 pub(crate) async fn write(raft: &Raft, object: &ObjectId, json: &str) -> Result<u64, String> {
-    let mut draft = Draft::on(&raft.view());
+    let mut draft = DraftBatch::on(&raft.view());
     let request = Request {
         overrides_approval: false,
         writes: vec![RequestedWrite {

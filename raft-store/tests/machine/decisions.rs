@@ -7,7 +7,7 @@ use pennon_raft_store::command::{
 };
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, Entry, Since};
-use pennon_raft_store::plan::{Draft, Planned, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Planned, RequestedWrite};
 
 use crate::support::*;
 
@@ -109,7 +109,7 @@ fn two_change_sets_on_one_object_never_share_a_version() {
 fn what_needs_nothing_done_is_not_undone_in_the_same_batch() {
     let mut cluster = Cluster::with_flag();
     cluster.written(vec![switch("f", true)]);
-    let mut draft = Draft::on(&cluster.machine);
+    let mut draft = DraftBatch::on(&cluster.machine);
     let mut plan = |write| draft.plan(&request(vec![write]));
     assert!(matches!(plan(put(flag("g"), FLAG)), Planned::Batched(..)));
     assert!(matches!(plan(switch("f", true)), Planned::Answered(_)));
@@ -123,7 +123,7 @@ fn a_refusal_is_true_at_the_version_it_names() {
     let lost = vec![if_at(put(flag("f"), FLAG), Expected::Absent)];
     let win = vec![if_at(put(flag("f"), FLAG), Expected::At(base))];
     // Nothing is in the batch yet: the refusal is about the base, and others may go on.
-    let mut draft = Draft::on(&cluster.machine);
+    let mut draft = DraftBatch::on(&cluster.machine);
     let Planned::Answered(refused) = draft.plan(&request(lost.clone())) else {
         panic!()
     };
@@ -134,7 +134,7 @@ fn a_refusal_is_true_at_the_version_it_names() {
     ));
     // Something is in it: the refusal is about the batch, which then leaves the object alone.
     for lost in [request(lost.clone()), named("lost", 1, lost)] {
-        let mut draft = Draft::on(&cluster.machine);
+        let mut draft = DraftBatch::on(&cluster.machine);
         let _ = draft.plan(&request(vec![put(flag("other"), FLAG)]));
         let refused = match draft.plan(&lost) {
             Planned::Answered(outcome) | Planned::Batched(_, outcome) => outcome,
@@ -144,7 +144,7 @@ fn a_refusal_is_true_at_the_version_it_names() {
         assert_eq!(draft.plan(&request(win.clone())), Planned::Later);
     }
     // What a refusal found missing is not made in the same breath.
-    let mut draft = Draft::on(&cluster.machine);
+    let mut draft = DraftBatch::on(&cluster.machine);
     let _ = draft.plan(&request(vec![put(flag("other"), FLAG)]));
     assert!(matches!(
         draft.plan(&request(vec![put(policy("ghost"), POLICY)])),
@@ -193,7 +193,7 @@ fn the_leader_answers_without_an_entry_what_needs_none() {
     let mut cluster = Cluster::with_flag();
     let create = vec![if_at(put(flag("once"), FLAG), Expected::Absent)];
     let first = cluster.batch(&[named("r1", 1, create.clone())]).remove(0);
-    let mut draft = Draft::on(&cluster.machine);
+    let mut draft = DraftBatch::on(&cluster.machine);
     assert_eq!(
         draft.plan(&named("r1", 1, create.clone())),
         Planned::Answered(first)

@@ -5,7 +5,7 @@ use pennon_raft_store::command::{
     Batch, Command, CompiledChange, Item, ObjectId, Origin, Outcome, Refusal, Verdict,
 };
 use pennon_raft_store::machine::Since;
-use pennon_raft_store::plan::{Draft, Planned, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Planned, RequestedWrite};
 
 use crate::support::*;
 
@@ -112,7 +112,7 @@ fn a_clash_is_still_there_at_the_version_that_its_refusal_names() {
         request(vec![claims("b", 0, 1)]),
         named("lost", 1, vec![claims("b", 0, 1)]),
     ] {
-        let mut draft = Draft::on(&cluster.machine);
+        let mut draft = DraftBatch::on(&cluster.machine);
         assert!(matches!(
             draft.plan(&request(vec![put(policy("other"), POLICY)])),
             Planned::Batched(..)
@@ -250,7 +250,7 @@ fn force(cluster: &mut Cluster, write: RequestedWrite) {
         put(env("e"), "{}"),
         put(ObjectId::flag(write.object.key_arc()), FLAG),
     ]);
-    let mut draft = Draft::on(&alone.machine);
+    let mut draft = DraftBatch::on(&alone.machine);
     let Planned::Batched(item, _) = draft.plan(&request(vec![write])) else {
         panic!()
     };

@@ -10,7 +10,7 @@ use pennon_evaluator::{LAYER_SLOTS, StateKey, StateKind};
 use pennon_raft_store::command::{Batch, Command, Kind, Outcome, Refusal};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, Entry, Machine};
-use pennon_raft_store::plan::{Draft, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Planned, Request, RequestedWrite};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -77,7 +77,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The ground state as the slow reading sees it.
+/// The source configuration as the slow reading sees it.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Ground {
     policies: BTreeMap<String, Value>,
@@ -319,7 +319,7 @@ fn check_machines(one: &Machine, other: &Machine) {
 /// Plans change sets as one batch and holds every decision against the slow reading.
 fn batch(cluster: &mut Cluster, steps: &[Vec<Step>], n: &mut usize) -> (usize, usize) {
     let mut now = Ground::of(&cluster.machine);
-    let mut draft = Draft::on(&cluster.machine);
+    let mut draft = DraftBatch::on(&cluster.machine);
     let (mut items, mut predicted, mut clashes) = (Vec::new(), Vec::new(), 0);
     for steps in steps {
         *n += 1;

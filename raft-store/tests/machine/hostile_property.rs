@@ -15,7 +15,7 @@ use pennon_raft_store::command::{
 };
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, Since};
-use pennon_raft_store::plan::{Draft, Planned, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Planned, RequestedWrite};
 
 use crate::support::*;
 
@@ -211,7 +211,7 @@ fn planned(random: &mut Random, machine: &Machine) -> Command {
     if random.one_in(50) {
         return Command::Raise(pennon_raft_store::level::FEATURE_LEVEL);
     }
-    let mut draft = Draft::on(machine);
+    let mut draft = DraftBatch::on(machine);
     let mut items = Vec::new();
     for _ in 0..=random.below(3) {
         let mut request = request(vec![asked(random)]);

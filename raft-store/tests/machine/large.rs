@@ -4,7 +4,7 @@ use pennon_evaluator::{MemberAction, MemberEdit, StateKey, StateKind, Version};
 use pennon_raft_store::command::{Batch, ClusterId, Command, Expected, Outcome, Refusal};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{Answer, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, RequestedWrite, compile_one};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, RequestedWrite, compile_one};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ fn members(action: MemberAction, ids: &[&str]) -> RequestedWrite {
 
 fn entry(cluster: &Cluster, write: RequestedWrite) -> bytes::Bytes {
     let Planned::Batched(item, Outcome::Written { .. }) =
-        Draft::on(&cluster.machine).plan(&request(vec![write]))
+        DraftBatch::on(&cluster.machine).plan(&request(vec![write]))
     else {
         panic!("not written")
     };

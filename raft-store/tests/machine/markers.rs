@@ -2,7 +2,7 @@
 
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 
 use crate::support::{Cluster, env, policy, put, request, segment};
 
@@ -12,10 +12,12 @@ fn refusals(cluster: &Cluster, writes: Vec<RequestedWrite>) -> [Refusal; 2] {
     let encoded = codec::encode(1, &local).unwrap();
     let forwarded: Request = codec::decode(1, &encoded).unwrap();
     assert!(!forwarded.is_kill_switch(), "{forwarded:?}");
-    [local, forwarded].map(|request| match Draft::on(&cluster.machine).plan(&request) {
-        Planned::Answered(Outcome::Refused { refusal, .. }) => refusal,
-        other => panic!("{request:?}: {other:?}"),
-    })
+    [local, forwarded].map(
+        |request| match DraftBatch::on(&cluster.machine).plan(&request) {
+            Planned::Answered(Outcome::Refused { refusal, .. }) => refusal,
+            other => panic!("{request:?}: {other:?}"),
+        },
+    )
 }
 
 #[test]

@@ -11,7 +11,7 @@ use pennon_raft_store::command::{
     Batch, Command, Expected, Item, ObjectId, Origin, Outcome, Refusal, Verdict, Write,
 };
 use pennon_raft_store::level::FEATURE_LEVEL;
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{
     Author, Evidence, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
     StoredValue,
@@ -225,7 +225,7 @@ fn every_write_that_changes_what_is_served_needs_approval() {
         restore.onto = Some(cluster.machine.digest());
         for request in [request(vec![write.clone()]), restore] {
             let Planned::Answered(Outcome::Refused { refusal, .. }) =
-                Draft::on(&cluster.machine).plan(&request)
+                DraftBatch::on(&cluster.machine).plan(&request)
             else {
                 panic!("{write:?} passed");
             };
@@ -234,7 +234,7 @@ fn every_write_that_changes_what_is_served_needs_approval() {
                 "{write:?}: {refusal:?}"
             );
         }
-        let overridden = Draft::on(&cluster.machine).plan(&overriding(write));
+        let overridden = DraftBatch::on(&cluster.machine).plan(&overriding(write));
         assert!(
             matches!(overridden, Planned::Batched(_, Outcome::Written { .. })),
             "{overridden:?}"
@@ -345,7 +345,7 @@ fn a_kill_switch_suspends_and_voids_the_approval_even_if_the_flag_is_off() {
     cluster.written(vec![switch("f", false)]);
     let key = cluster.propose(switch("f", true));
     cluster.act(&key, approve("bob"));
-    let mut draft = Draft::on(&cluster.machine);
+    let mut draft = DraftBatch::on(&cluster.machine);
     draft.plan(&request(vec![switch("f", false)]));
     assert!(!matches!(
         draft.plan(&request(vec![

@@ -85,7 +85,7 @@ proptest! {
 
     /// Whatever is asked, in whatever batches: a second machine that applies the same entries,
     /// reloading itself from a snapshot at random moments, has the same digest at every version
-    /// (I4); every compiled state is what compiling the ground state gives (I4); and a client that
+    /// (I4); every compiled state is what compiling the source configuration gives (I4); and a client that
     /// looks only now and then arrives at the same snapshot by deltas (I8).
     #[test]
     fn machines_agree_and_deltas_lead_where_snapshots_do(

@@ -298,7 +298,7 @@ fn why(refusal: &Refusal) -> String {
         Refusal::InUse { object, users } => format!("{object} is used by {}", users.join("; ")),
         Refusal::IdempotencyMismatch { key } => format!("{key} was another request"),
         Refusal::Quota { what, max } => format!("at most {max} {what}"),
-        Refusal::Moved => "the ground state is another one".into(),
+        Refusal::Moved => "the source configuration is another one".into(),
         Refusal::NotEnabled { needs, level } => format!("needs level {needs}, not {level}"),
         Refusal::ApprovalRequired(_, why)
         | Refusal::WrongState(_, why)

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use pennon_evaluator::{Limits, StateKey, StateKind};
 use pennon_raft_store::command::{ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{Draft, Planned, RequestedWrite, compile_one};
+use pennon_raft_store::plan::{DraftBatch, Planned, RequestedWrite, compile_one};
 use serde_json::json;
 
 use crate::support::{
@@ -207,7 +207,7 @@ fn in_one_batch_each_change_set_has_the_limits_before_it() {
         .into_iter()
         .enumerate()
     {
-        let mut draft = Draft::on(&cluster.machine);
+        let mut draft = DraftBatch::on(&cluster.machine);
         let _ = draft.plan(&request(vec![put(flag("other"), FLAG)]));
         let refused = match draft.plan(&refused) {
             Planned::Answered(outcome) | Planned::Batched(_, outcome) => outcome,

@@ -9,7 +9,7 @@ use pennon_raft_store::command::{
 use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, SnapshotRecord};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 
 pub(crate) const FLAG: &str =
     r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
@@ -49,7 +49,7 @@ impl Cluster {
 
     /// Plans requests as one batch, applies it, and checks that it went as predicted.
     pub(crate) fn batch(&mut self, requests: &[Request]) -> Vec<Outcome> {
-        let mut draft = Draft::on(&self.machine);
+        let mut draft = DraftBatch::on(&self.machine);
         let (mut items, mut predicted, mut answers) = (Vec::new(), Vec::new(), Vec::new());
         for request in requests {
             match draft.plan(request) {

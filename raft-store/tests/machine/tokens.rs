@@ -7,7 +7,7 @@ use std::sync::Arc;
 use pennon_evaluator::SecretHash;
 use pennon_raft_store::backup::differences;
 use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 
 use crate::support::*;
 
@@ -174,7 +174,7 @@ fn nobody_writes_without_a_token_once_there_is_one() {
 #[test]
 fn two_change_sets_about_tokens_do_not_share_a_batch() {
     let cluster = closed();
-    let mut draft = Draft::on(&cluster.machine);
+    let mut draft = DraftBatch::on(&cluster.machine);
     let of = |id: &str| request(vec![delete(token(id))]);
     assert!(matches!(draft.plan(&of(OTHER)), Planned::Batched(..)));
     assert_eq!(draft.plan(&of(ADMIN)), Planned::Later);

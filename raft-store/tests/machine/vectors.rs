@@ -11,8 +11,8 @@ use pennon_raft_store::command::{
     Batch, Change, Command, CompiledChange, Expected, Item, ObjectId, Origin, Outcome, Refusal,
     RequestId, Verdict, Write, WriteResult,
 };
+use pennon_raft_store::deduplication::Remembered;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Object, SnapshotRecord};
-use pennon_raft_store::window::Remembered;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

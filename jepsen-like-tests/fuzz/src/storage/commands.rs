@@ -15,7 +15,7 @@ use pennon_raft_store::codec::{self, HEADER_LEN};
 use pennon_raft_store::command::{Batch, Change, ClusterId, Command, CompiledChange, Expected, Item, ObjectId, Origin, Outcome, Refusal, RequestId, Verdict, Write};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, MachineHead, Since, SnapshotRecord};
-use pennon_raft_store::plan::{Operation, RequestedWrite, Request, Draft, Planned};
+use pennon_raft_store::plan::{Operation, RequestedWrite, Request, DraftBatch, Planned};
 
 use crate::targets::{DECODING, Seen, USING_PATTERNS, snapshots};
 
@@ -186,7 +186,7 @@ pub(crate) fn written(
     machine: &mut Machine,
     sets: Vec<(Vec<RequestedWrite>, Option<&str>)>,
 ) -> Command {
-    let mut draft = Draft::on(machine);
+    let mut draft = DraftBatch::on(machine);
     let mut items = Vec::new();
     for (writes, key) in sets {
         let request = Request { overrides_approval: false,

@@ -10,7 +10,7 @@ use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::machine::{
     Answer, Applied, COMMAND_FORMAT, Entry, Excerpt, ExcerptBase, Machine,
 };
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 
 use super::commands::{self, next_id, sealed};
 use crate::targets::snapshots::{positional, to_positional};
@@ -33,7 +33,7 @@ fn members(machine: &Machine, action: MemberAction, ids: Vec<String>) -> Batch {
     let segment = ObjectId::segment("e".parse().unwrap(), "s");
     let edit = Operation::Members(MemberEdit { action, ids }.into());
     let write = RequestedWrite::new(segment, edit, Expected::Any);
-    let mut draft = Draft::on(machine);
+    let mut draft = DraftBatch::on(machine);
     let request = Request::new(vec![write], commands::origin(None));
     let Planned::Batched(item, _) = draft.plan(&request) else {
         panic!("the edit is refused");

@@ -7,7 +7,7 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{Command, Kind, ObjectId, Verdict};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Request, Draft, Planned};
+use pennon_raft_store::plan::{Request, DraftBatch, Planned};
 use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::{AlertRecord, AppliedFile, Erasure, ExperimentConfig, KillSwitch, PauseRecord, PendingChange, Predecessor, StoredValue, Watermark};
 use serde::Serialize;
@@ -113,7 +113,7 @@ pub(crate) fn value_schema(bytes: &[u8], seen: &mut Seen) {
         writes: vec![put(ObjectId::flag("g"), &String::from_utf8_lossy(bytes))],
         origin: origin(None),
     };
-    let mut draft = Draft::on(&MACHINE);
+    let mut draft = DraftBatch::on(&MACHINE);
     match USING_PATTERNS.bounds(bytes.len(), || draft.plan(&request)) {
         Planned::Batched(item, _) if matches!(item.verdict, Verdict::Commit { .. }) => {
             seen.note("committed");

@@ -42,7 +42,7 @@ const FATAL: [&str; 4] = [
     "panicked at",
     "this node stops",
     "the storage ended",
-    "is not what its ground state compiles to",
+    "is not what its source configuration compiles to",
 ];
 
 fn main() -> ExitCode {

@@ -10,7 +10,7 @@ use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::StoredValue;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -137,7 +137,7 @@ impl Run {
             )
         };
         let request = Request::new(values.map(write).into(), Origin::new("journey", None));
-        let item = match Draft::on(&self.machine).at(self.now_ms).plan(&request) {
+        let item = match DraftBatch::on(&self.machine).at(self.now_ms).plan(&request) {
             Planned::Batched(item, Outcome::Written { .. }) => item,
             Planned::Answered(Outcome::Written { .. }) => return,
             _ => panic!("refused: {request:?}"),

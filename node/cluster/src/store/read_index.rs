@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_evaluator::Version;
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::raft::{Leader, MemberStatus, Raft};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -60,7 +60,7 @@ pub struct Confirm {
     begun: watch::Receiver<u64>,
     proofs: watch::Receiver<Proof>,
     wanted: Arc<watch::Sender<u64>>,
-    raft_views: watch::Receiver<View>,
+    raft_views: watch::Receiver<MachineView>,
     unanswered_since: watch::Receiver<Option<Instant>>,
 }
 
@@ -103,7 +103,7 @@ impl Confirm {
     }
 
     /// For a relay, whose rounds are requests to a node.
-    pub fn driven(views: watch::Receiver<View>) -> (Self, Prover) {
+    pub fn driven(views: watch::Receiver<MachineView>) -> (Self, Prover) {
         // Round 1 stands for the proofs that nobody asked for.
         let (begun_tx, begun) = watch::channel(1);
         let (proofs_tx, proofs) = watch::channel(Proof::default());
@@ -125,16 +125,20 @@ impl Confirm {
         )
     }
 
-    pub fn view(&self) -> View {
+    pub fn view(&self) -> MachineView {
         self.raft_views.borrow().clone()
     }
 
-    pub fn views(&self) -> watch::Receiver<View> {
+    pub fn views(&self) -> watch::Receiver<MachineView> {
         self.raft_views.clone()
     }
 
     /// A view at this version or a later one, at most after `within`.
-    pub async fn at_least(&self, version: Version, within: Duration) -> Result<View, ReadError> {
+    pub async fn at_least(
+        &self,
+        version: Version,
+        within: Duration,
+    ) -> Result<MachineView, ReadError> {
         let mut views = self.views();
         let reached = views.wait_for(|view| view.version() >= version);
         match tokio::time::timeout(within, reached).await {
@@ -161,7 +165,7 @@ impl Confirm {
     ///
     /// # Errors
     /// `NoQuorum` when none succeeds within the time.
-    pub async fn confirmed(&self, within: Duration) -> Result<View, ReadError> {
+    pub async fn confirmed(&self, within: Duration) -> Result<MachineView, ReadError> {
         // The round that is running may have asked the leader before this call: take the next. (I1)
         let next = *self.begun.borrow() + 1;
         self.wanted.send_if_modified(|wanted| {

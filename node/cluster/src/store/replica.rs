@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::raft::Raft;
 
 use super::read_index::{Confirm, ReadError};
@@ -34,13 +34,17 @@ impl Replica {
     }
 
     /// A view at this version or a later one, at most after `within`.
-    pub async fn at_least(&self, version: Version, within: Duration) -> Result<View, ReadError> {
+    pub async fn at_least(
+        &self,
+        version: Version,
+        within: Duration,
+    ) -> Result<MachineView, ReadError> {
         self.confirm.at_least(version, within).await
     }
 }
 
 /// The environment's settings in a view; `None` when it does not exist.
-pub fn environment(view: &View, key: &EnvironmentKey) -> Option<Environment> {
+pub fn environment(view: &MachineView, key: &EnvironmentKey) -> Option<Environment> {
     let object = view.object(&ObjectId::environment_object(key.shared()))?;
     Some(Environment::parse(key, &object.value).unwrap_or_default())
 }

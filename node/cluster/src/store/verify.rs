@@ -1,5 +1,5 @@
 //! Every node checks itself (I4): what the leader compiled and this node serves must be, byte for
-//! byte, what this node gets when it compiles the ground state itself; and so must the list of what
+//! byte, what this node gets when it compiles the source configuration itself; and so must the list of what
 //! a state uses, which the leader sends beside the bytes and by which overlaps of experiments are
 //! found. What changed is checked shortly after it changed, everything once after the start, when the node
 //! serves: it takes as long as loading all of it. A
@@ -12,7 +12,7 @@ use std::time::Duration;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::legacy::replay::matches_stored_state;
-use pennon_raft_store::machine::{CompiledState, Machine, Since, View};
+use pennon_raft_store::machine::{CompiledState, Machine, MachineView, Since};
 use pennon_raft_store::plan::compile_one;
 use pennon_raft_store::raft::{Blocking, Raft};
 use tokio::sync::watch;
@@ -58,7 +58,7 @@ pub fn start(
         };
         tokio::select! {
             difference = work => {
-                tracing::error!(%difference, "this node's compiled state is not what its ground state compiles to");
+                tracing::error!(%difference, "this node's compiled state is not what its source configuration compiles to");
                 found.send_replace(Some(difference));
                 stop.cancelled().await;
             }
@@ -69,14 +69,14 @@ pub fn start(
 }
 
 /// Compiles everything in a view and returns the first difference.
-pub fn difference(view: &View) -> Option<String> {
+pub fn difference(view: &MachineView) -> Option<String> {
     check(view, BTreeMap::new()).1
 }
 
 /// Checks what changed since the versions given; returns the versions checked now and the first
 /// difference.
 fn check(
-    view: &View,
+    view: &MachineView,
     checked: BTreeMap<EnvironmentKey, Version>,
 ) -> (BTreeMap<EnvironmentKey, Version>, Option<String>) {
     let mut now = BTreeMap::new();
@@ -109,7 +109,7 @@ fn check(
     (now, None)
 }
 
-/// The states that the ground state of an environment has to have, whether or not a leader compiled them.
+/// The states that the source configuration of an environment has to have, whether or not a leader compiled them.
 fn ground<'a>(
     machine: &'a Machine,
     environment: &'a EnvironmentKey,
@@ -190,10 +190,10 @@ mod tests {
     };
     use pennon_raft_store::log::LogId;
     use pennon_raft_store::machine::{COMMAND_FORMAT, Entry};
-    use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+    use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
     use std::sync::Arc;
 
-    fn machine(tamper: impl Fn(&mut Vec<CompiledChange>)) -> View {
+    fn machine(tamper: impl Fn(&mut Vec<CompiledChange>)) -> MachineView {
         let e: EnvironmentKey = "e".parse().unwrap();
         let put = |object, json: &str| RequestedWrite {
             object,
@@ -207,7 +207,7 @@ mod tests {
         ];
         let origin = Origin::new("t", None);
         let mut machine = Machine::new(ClusterId::new(1));
-        let mut draft = Draft::on(&machine);
+        let mut draft = DraftBatch::on(&machine);
         let Planned::Batched(mut item, _) = draft.plan(&Request {
             overrides_approval: false,
             writes,

@@ -26,8 +26,8 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{Batch, Expected, Item, Kind, ObjectId, Outcome};
 use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::log::LogId;
-use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, View};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, MachineView};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::raft::{Leader, ProposeError, Raft, Role};
 use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 use tokio::time::Instant;
@@ -316,7 +316,7 @@ impl Task {
 
     /// The state to decide against, once an entry of this leader's own term is applied and the cluster is at the
     /// floor; `None` when this node does not lead.
-    async fn leading(&self) -> Option<View> {
+    async fn leading(&self) -> Option<MachineView> {
         let mut statuses = self.raft.statuses();
         let mut views = self.raft.views();
         loop {
@@ -348,7 +348,7 @@ impl Task {
     }
 
     /// Moves queued kill switches to the front. True if the next batch starts with one.
-    fn prefer_kill_switches(&mut self, view: &View) -> bool {
+    fn prefer_kill_switches(&mut self, view: &MachineView) -> bool {
         if self.urgent_streak >= URGENT_STREAK_MAX
             || !self.urgency.is_raised.swap(false, Ordering::AcqRel)
         {
@@ -359,7 +359,7 @@ impl Task {
         self.move_kill_switches_first(view)
     }
 
-    fn move_kill_switches_first(&mut self, view: &View) -> bool {
+    fn move_kill_switches_first(&mut self, view: &MachineView) -> bool {
         while self.backlog.len() < 2 * QUEUE_LEN_MAX
             && let Ok(next) = self.incoming.try_recv()
         {
@@ -373,7 +373,7 @@ impl Task {
     }
 
     /// Whether it is a kill switch, a deletion or an event limit for which the log has room: that goes on while space is short.
-    fn has_room_for(&self, view: &View, request: &Request) -> bool {
+    fn has_room_for(&self, view: &MachineView, request: &Request) -> bool {
         let is_urgent = |write: &RequestedWrite| {
             matches!(write.operation, Operation::Enable(_) | Operation::Delete)
                 || write.operation.is_stop()
@@ -383,7 +383,7 @@ impl Task {
             return false;
         }
         match aside(request_bytes(view, request), || {
-            Draft::on(view).plan(request)
+            DraftBatch::on(view).plan(request)
         }) {
             Planned::Batched(item, _) => codec::encode(COMMAND_FORMAT, &item)
                 .is_ok_and(|bytes| self.raft.has_room(bytes.len() as u64)),
@@ -391,10 +391,10 @@ impl Task {
         }
     }
 
-    async fn batch(&mut self, view: View) {
+    async fn batch(&mut self, view: MachineView) {
         debug_assert!(view.level() >= FLOOR, "nothing is planned below the floor");
         let shortage = self.space.shortage();
-        let mut draft = Draft::on(&view).at(self.clock.unix_ms());
+        let mut draft = DraftBatch::on(&view).at(self.clock.unix_ms());
         let mut items: Vec<Item> = Vec::new();
         let mut decided: Vec<(Waiting, Outcome)> = Vec::new();
         let mut bytes = 0;
@@ -426,7 +426,7 @@ impl Task {
             if let Some(shortage) = &shortage
                 && !self.has_room_for(&view, &waiting.request)
             {
-                match aside(size, || Draft::on(&view).plan(&waiting.request)) {
+                match aside(size, || DraftBatch::on(&view).plan(&waiting.request)) {
                     Planned::Answered(outcome) => decided.push((waiting, outcome)),
                     Planned::Batched(..) | Planned::Later => {
                         let _ = waiting.answer.send(Written::Full(shortage.clone()));
@@ -467,7 +467,7 @@ impl Task {
     /// Answers decisions that change nothing, once this node is proved to lead still, and nothing
     /// to be committed beyond what they were decided against (I1): leadership may have been lost
     /// and won again in between.
-    async fn prove(&mut self, view: &View, decided: Vec<(Waiting, Outcome)>) {
+    async fn prove(&mut self, view: &MachineView, decided: Vec<(Waiting, Outcome)>) {
         let Some(deadline) = latest(&decided) else {
             return;
         };
@@ -523,7 +523,7 @@ impl Task {
 }
 
 /// The time of the next entry. It does not fall, unless wrong clocks have put the last one far into the future.
-fn stamp(view: &View, now_ms: u64) -> u64 {
+fn stamp(view: &MachineView, now_ms: u64) -> u64 {
     const AHEAD_MAX_MS: u64 = 3_600_000;
     /// 2026-01-01. An earlier time is that of a clock that was never set.
     const PLAUSIBLE_MIN_MS: u64 = 1_767_225_600_000;
@@ -592,7 +592,7 @@ fn kill_switches_first<T>(
 }
 
 /// The JSON bytes that planning a change set goes through.
-fn request_bytes(view: &View, request: &Request) -> usize {
+fn request_bytes(view: &MachineView, request: &Request) -> usize {
     let value = |write: &RequestedWrite| match &write.operation {
         Operation::Put(text) => text.len(),
         Operation::Members(edit) => {

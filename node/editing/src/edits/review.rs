@@ -17,7 +17,7 @@ use pennon_evaluator::{
     EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
-use pennon_raft_store::machine::{Machine, View};
+use pennon_raft_store::machine::{Machine, MachineView};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare, merge_edit};
 use serde_json::{Value, json};
 
@@ -39,7 +39,7 @@ const CHANGED_MEANWHILE: &str = "was changed by someone else during this edit";
 
 /// Reviews the edits of one caller at one version.
 pub struct Editor {
-    pub view: View,
+    pub view: MachineView,
     pub history: History,
     pub caller: Caller,
     pub now_ms: u64,

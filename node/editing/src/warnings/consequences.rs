@@ -7,7 +7,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, StateKey, StateKind, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingChange, PendingState, Ramp, StoredValue};
 use serde_json::Value;
 
@@ -391,7 +391,7 @@ pub fn broken(after: &Machine, caller: &Caller, objects: &[ObjectId]) -> Vec<War
             .map_or("", |found| &found.value);
         text.split('"').any(|word| keys.contains(word))
     };
-    let draft = Draft::on(after);
+    let draft = DraftBatch::on(after);
     let candidates = after
         .unfinished()
         .filter(|(key, _)| caller.may_see_pending(after, key) && names_one(key)); // I12

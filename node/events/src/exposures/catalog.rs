@@ -6,7 +6,7 @@ use pennon_evaluator::state::FlagState;
 use pennon_evaluator::{Code, EnvironmentKey};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, StoredValue};
 use smol_str::SmolStr;
 
@@ -16,7 +16,7 @@ use super::names;
 
 /// What the events of one request may name.
 pub struct Catalog<'a> {
-    view: View,
+    view: MachineView,
     environment: &'a EnvironmentKey,
     from_browser: bool,
     application: Option<&'a str>,
@@ -31,7 +31,7 @@ pub struct Catalog<'a> {
 
 impl<'a> Catalog<'a> {
     pub fn new(
-        view: View,
+        view: MachineView,
         environment: &'a EnvironmentKey,
         from_browser: bool,
         application: Option<&'a str>,

@@ -18,7 +18,7 @@ use pennon_cluster::peer::{ANSWER_MAX, PeerClient};
 use pennon_cluster::store::replica::{self, Replica};
 use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::raft::Change;
 use pennon_raft_store::tail::{Field, Tail};
 use tokio::time::Instant;
@@ -401,7 +401,7 @@ fn unreachable(
 
 /// The environments that these objects can be seen in. One that was deleted is among them: its applications go on with
 /// what they have, for a while.
-pub fn environments_of(view: &View, written: &[ObjectId]) -> Vec<EnvironmentKey> {
+pub fn environments_of(view: &MachineView, written: &[ObjectId]) -> Vec<EnvironmentKey> {
     let of = |object: &ObjectId| match object.kind() {
         Kind::Environment => EnvironmentKey::try_from(object.key()).ok(),
         _ => object.environment().cloned(),

@@ -30,7 +30,7 @@ use pennon_cluster::clock::Clock;
 use pennon_cluster::store::read_index::Confirm;
 use pennon_evaluator::wire::{Ages, JsonEncoder, StreamMessage, Visibility};
 use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Snapshot, Version};
-use pennon_raft_store::machine::{Since, View};
+use pennon_raft_store::machine::{MachineView, Since};
 use pennon_raft_store::raft::Blocking;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::{Notify, watch};
@@ -88,7 +88,7 @@ struct Source {
 
 impl Source {
     /// The proof, and the view that it covers: read in this order. (I5)
-    fn newest(&self) -> (Option<Duration>, View) {
+    fn newest(&self) -> (Option<Duration>, MachineView) {
         let fresh_at = self.confirm.fresh_at();
         (fresh_at, self.confirm.view())
     }
@@ -588,7 +588,7 @@ impl Streaming {
 
 /// The environment at a view's version, ready for evaluation, from what was loaded before.
 pub fn load(
-    view: &View,
+    view: &MachineView,
     environment: &EnvironmentKey,
     have: Option<&Arc<Snapshot>>,
 ) -> Option<Arc<Snapshot>> {

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use pennon_evaluator::wire::{JsonEncoder, PatternCache};
 use pennon_evaluator::{EnvironmentKey, StateKey, Version};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 
 /// Automata depend only on their patterns, so all environments share one cache.
 static PATTERNS: LazyLock<PatternCache> = LazyLock::new(PatternCache::default);
@@ -18,7 +18,7 @@ pub struct JsonEncodings {
 
 /// What a client holds when it is sent a delta.
 pub struct Base<'a> {
-    pub view: &'a View,
+    pub view: &'a MachineView,
     pub environment: &'a EnvironmentKey,
     pub version: Version,
     /// Whether it has a state under this key.

@@ -29,7 +29,7 @@ use pennon_fleet::usage::Usage;
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome};
 use pennon_raft_store::exposures::Exposures;
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::Request;
 use pennon_raft_store::raft::{Blocking, Member, MemberChange, MemberStatus, Raft, Status};
 use pennon_raft_store::snapshot_file::SnapshotInfo;
@@ -100,12 +100,12 @@ impl Core {
     }
 
     /// What this node has applied; may be behind (`?consistency=stale`).
-    pub fn view(&self) -> View {
+    pub fn view(&self) -> MachineView {
         self.raft.view()
     }
 
     /// Follows what this node has applied.
-    pub fn views(&self) -> tokio::sync::watch::Receiver<View> {
+    pub fn views(&self) -> tokio::sync::watch::Receiver<MachineView> {
         self.raft.views()
     }
 
@@ -137,7 +137,7 @@ impl Core {
 
     /// What this node has applied and how far that may lag behind at most. The proof is read
     /// before the view, so that it covers it (I5).
-    pub fn view_with_staleness(&self) -> (View, Option<Duration>) {
+    pub fn view_with_staleness(&self) -> (MachineView, Option<Duration>) {
         let staleness = self.staleness();
         (self.view(), staleness)
     }
@@ -154,7 +154,7 @@ impl Core {
     ///
     /// # Errors
     /// `NoQuorum` when that cannot be proved in time.
-    pub async fn confirmed(&self, within: Duration) -> Result<View, ReadError> {
+    pub async fn confirmed(&self, within: Duration) -> Result<MachineView, ReadError> {
         self.replica.confirm.confirmed(within).await
     }
 
@@ -162,7 +162,11 @@ impl Core {
     ///
     /// # Errors
     /// `NotFreshEnough` when this node does not get there in time.
-    pub async fn at_least(&self, version: Version, within: Duration) -> Result<View, ReadError> {
+    pub async fn at_least(
+        &self,
+        version: Version,
+        within: Duration,
+    ) -> Result<MachineView, ReadError> {
         self.replica.at_least(version, within).await
     }
 
@@ -176,13 +180,17 @@ impl Core {
     }
 
     /// The environment's settings in a view; `None` when it does not exist.
-    pub fn environment(view: &View, key: &EnvironmentKey) -> Option<Environment> {
+    pub fn environment(view: &MachineView, key: &EnvironmentKey) -> Option<Environment> {
         replica::environment(view, key)
     }
 
     /// The environment ready for evaluation, at the version of this view. Loaded once a version
     /// and shared.
-    pub fn snapshot(&self, view: &View, environment: &EnvironmentKey) -> Option<Arc<Snapshot>> {
+    pub fn snapshot(
+        &self,
+        view: &MachineView,
+        environment: &EnvironmentKey,
+    ) -> Option<Arc<Snapshot>> {
         self.plane.snapshot(view, environment)
     }
 
@@ -239,7 +247,7 @@ impl Core {
     /// When `out` takes no more, or the history cannot be read.
     pub async fn backup<W: std::io::Write + Send + 'static>(
         &self,
-        view: View,
+        view: MachineView,
         out: W,
     ) -> std::io::Result<(W, SnapshotInfo)> {
         self.raft.backup(view, out).await
@@ -355,7 +363,7 @@ impl Core {
         })
     }
 
-    /// What this node found wrong with itself: compiled state that its ground state does not
+    /// What this node found wrong with itself: compiled state that its source configuration does not
     /// compile to, a history or exposures that cannot be kept, or a disk that is nearly full.
     pub fn complaint(&self) -> Option<String> {
         self.complaint

@@ -12,7 +12,7 @@ use pennon_editing::stored;
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, PhaseSums};
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ pub(crate) type JobOutcome = Arc<Result<ExperimentResults, SumsError>>;
 /// What a request asks for.
 pub(crate) struct ResultsJob {
     pub(crate) core: Arc<Core>,
-    pub(crate) view: View,
+    pub(crate) view: MachineView,
     pub(crate) object: ObjectId,
     pub(crate) config: ExperimentConfig,
     /// The index of the phase.

@@ -13,7 +13,7 @@ use pennon_fleet::protocol::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update,
 use pennon_fleet::protocol::reviews::OFFERS;
 use pennon_raft_store::codec::{self, BODY_LEN_MAX};
 use pennon_raft_store::level::FEATURE_LEVEL;
-use pennon_raft_store::machine::{Excerpt, View};
+use pennon_raft_store::machine::{Excerpt, MachineView};
 use pennon_raft_store::tail::Tail;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
@@ -37,7 +37,7 @@ pub(super) struct Follower {
     pub(super) plane: Arc<DataPlane>,
     pub(super) reporter: Arc<Reporter>,
     pub(super) outbox: Arc<Outbox>,
-    pub(super) views: watch::Sender<View>,
+    pub(super) views: watch::Sender<MachineView>,
     pub(super) prover: Prover,
     /// Held while an update is applied.
     pub(super) journal: Arc<Mutex<Journal>>,
@@ -148,7 +148,12 @@ impl Follower {
     }
 
     /// Stores the excerpt and then serves it, so that no version falls in a restart. (I6)
-    async fn apply(&self, excerpt: Excerpt, base: View, is_whole: bool) -> Result<(), String> {
+    async fn apply(
+        &self,
+        excerpt: Excerpt,
+        base: MachineView,
+        is_whole: bool,
+    ) -> Result<(), String> {
         let mut journal = self.journal.clone().lock_owned().await;
         let (view, result) = (self.plane.view(), excerpt.result);
         if result.cluster != view.cluster() && result.version <= view.version() {

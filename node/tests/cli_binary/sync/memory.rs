@@ -15,7 +15,7 @@ use pennon_raft_store::command::{
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{
     PendingAction, PendingChange, PendingOp, PendingWrite, Ramp, StoredValue,
 };
@@ -99,7 +99,7 @@ impl Memory {
     /// Whether it was accepted.
     fn commit(&mut self, request: &Request) -> bool {
         let (base, time_ms) = (self.machine.version(), 1_000);
-        match Draft::on(&self.machine).at(time_ms).plan(request) {
+        match DraftBatch::on(&self.machine).at(time_ms).plan(request) {
             Planned::Batched(item, Outcome::Written { .. }) => {
                 self.apply(&Command::Batch(Batch {
                     base,

@@ -15,7 +15,7 @@ use crate::model::values::{
 };
 use crate::plan::approvals::{Approved, parsed};
 use crate::plan::forecast::Forecast;
-use crate::plan::{Draft, Refused, flag_of, rule_shares};
+use crate::plan::{DraftBatch, Refused, flag_of, rule_shares};
 
 /// The open changes of one object at most, which bounds the work of a kill switch.
 const PER_OBJECT_MAX: usize = 100;
@@ -115,7 +115,7 @@ impl Transition<'_> {
 
 /// Completes a rollout, and returns the definitions of its metrics.
 fn prepare_rollout(
-    draft: &Draft,
+    draft: &DraftBatch,
     ramp: &mut Ramp,
     policy: &ObjectId,
     before: &Value,

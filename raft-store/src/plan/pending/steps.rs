@@ -14,7 +14,7 @@ use crate::model::values::{
 use crate::plan::approvals::Approved;
 use crate::plan::binding::{Binding, bound_effect};
 use crate::plan::forecast::Forecast;
-use crate::plan::{Draft, flag_of, roles, rule_shares};
+use crate::plan::{DraftBatch, flag_of, roles, rule_shares};
 
 /// The records with their values in full, because an object may be merged with a manual change when it is written.
 fn applied_files(change: &PendingChange) -> impl Iterator<Item = RequestedWrite> {
@@ -350,7 +350,7 @@ pub(super) fn new_experiment(
     })
 }
 
-pub(in crate::plan) fn why_inapplicable(draft: &Draft, key: &str) -> Option<String> {
+pub(in crate::plan) fn why_inapplicable(draft: &DraftBatch, key: &str) -> Option<String> {
     let change = draft
         .machine
         .pending(key)

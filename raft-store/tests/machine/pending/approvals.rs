@@ -85,7 +85,7 @@ fn resuming_a_change_long_after_its_time_needs_a_new_approval() {
     cluster.act(&key, PendingAction::Pause);
     let resume = PendingAction::Resume(author("ann")).into_write(&key, Expected::Any);
     for (time_ms, expected) in [(DAY_MS, Active), (2 * DAY_MS, AwaitingApproval)] {
-        let mut draft = Draft::on(&cluster.machine).at(time_ms);
+        let mut draft = DraftBatch::on(&cluster.machine).at(time_ms);
         draft.plan(&request(vec![resume.clone()]));
         assert_eq!(draft.machine().pending(&key).unwrap().state, expected);
     }

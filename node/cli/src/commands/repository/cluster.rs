@@ -25,7 +25,7 @@ use pennon_editing::compact::Compact;
 /// Changes read at a time.
 const PAGE: u32 = 50;
 
-/// The ground state of a cluster, but for its tokens.
+/// The source configuration of a cluster, but for its tokens.
 pub(super) struct Cluster {
     pub(super) id: String,
     pub(super) objects: BTreeMap<ObjectId, Held>,

@@ -1,4 +1,4 @@
-//! Ground state as files, one for each object, so that a repository can hold it.
+//! Source configuration as files, one for each object, so that a repository can hold it.
 //!
 //! ```text
 //!  pennon.json                              its name, and which cluster it was exported from

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pennon_raft_store::command::{Batch, Outcome};
-use pennon_raft_store::machine::View;
-use pennon_raft_store::plan::{Draft, Planned, Request};
+use pennon_raft_store::machine::MachineView;
+use pennon_raft_store::plan::{DraftBatch, Planned, Request};
 use tokio::time::Instant;
 
 use super::{QUEUED, TAKEN, Task, Written, claim, stamp};
@@ -28,8 +28,8 @@ enum Plan {
 }
 
 /// `None` cannot happen: only a draft with other change sets defers one.
-fn plan(view: &View, request: &Request, now_ms: u64) -> Option<Plan> {
-    let mut draft = Draft::on(view).at(now_ms);
+fn plan(view: &MachineView, request: &Request, now_ms: u64) -> Option<Plan> {
+    let mut draft = DraftBatch::on(view).at(now_ms);
     match draft.plan(request) {
         Planned::Batched(item, outcome) => {
             let batch = Batch {
@@ -46,7 +46,7 @@ fn plan(view: &View, request: &Request, now_ms: u64) -> Option<Plan> {
 
 impl Task {
     /// Decides the first change set of the backlog, or leaves it there behind a kill switch.
-    pub(super) async fn large_change_set(&mut self, view: View) {
+    pub(super) async fn large_change_set(&mut self, view: MachineView) {
         let Some(first) = self.backlog.front() else {
             return;
         };
@@ -83,7 +83,7 @@ impl Task {
     /// An abandoned plan runs to its end. The next waits for that, because each can take gigabytes.
     fn planning(
         &self,
-        view: &View,
+        view: &MachineView,
         request: &Arc<Request>,
     ) -> impl Future<Output = Option<Plan>> + use<> {
         let (view, request) = (view.clone(), request.clone());
@@ -99,7 +99,7 @@ impl Task {
     }
 
     /// Moves queued kill switches to the front. True if one has passed this change set.
-    fn is_overtaken(&mut self, view: &View, request: &Arc<Request>) -> bool {
+    fn is_overtaken(&mut self, view: &MachineView, request: &Arc<Request>) -> bool {
         if !self.urgency.is_raised.swap(false, Ordering::AcqRel) {
             return false;
         }

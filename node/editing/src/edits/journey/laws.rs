@@ -54,7 +54,7 @@ enum Delay {
     Schedule,
     Approval,
     /// Unsaved in the console.
-    Draft,
+    DraftBatch,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -304,7 +304,7 @@ fn random_command(random: &mut StdRng, variants: usize) -> Command {
         14 => Wish::Target(customer, None),
         _ => Wish::Require(random.random()),
     };
-    let delays = [Delay::Schedule, Delay::Approval, Delay::Draft];
+    let delays = [Delay::Schedule, Delay::Approval, Delay::DraftBatch];
     let plan = Plan {
         rule: random.random_bool(0.5).then_some(audience),
         variant,

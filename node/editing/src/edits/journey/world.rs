@@ -15,7 +15,7 @@ use pennon_raft_store::command::{
 use pennon_raft_store::level::{FEATURE_LEVEL, Features, Planted};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{
     Author, Evidence, ExperimentConfig, PendingAction, PendingChange, PendingOp, PendingWrite,
     PhaseSums, Ramp, StoredValue,
@@ -582,7 +582,7 @@ impl World {
         }
         request.overrides_approval = matches!(self.manner, Manner::Overriding);
         let before = self.machine.clone();
-        let items = match Draft::on(&before).at(self.now_ms).plan(&request) {
+        let items = match DraftBatch::on(&before).at(self.now_ms).plan(&request) {
             Planned::Batched(item, Outcome::Written { .. }) => vec![item],
             Planned::Answered(Outcome::Written { .. }) => return Some(Done::default()),
             _ => return None,

@@ -9,7 +9,7 @@ use pennon_raft_store::command::{
     CompiledChange, Item, Kind, ObjectId, Origin, Outcome, Refusal, Verdict, Write,
 };
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, check_projects};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, check_projects};
 use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::Editor;
@@ -31,7 +31,7 @@ pub enum Extent {
 
 /// The state after a change set, and what the planner made of it.
 pub(super) struct DryRun {
-    draft: Draft,
+    draft: DraftBatch,
     writes: Vec<Write>,
     compiled: Vec<CompiledChange>,
 }
@@ -169,7 +169,7 @@ impl Editor {
     fn plan_steps(&self, review: &Review<'_>) -> [PlannedStep; 2] {
         let mut state = review.view.clone();
         review.steps().map(|writes| {
-            let mut draft = Draft::on(&state).at(self.now_ms);
+            let mut draft = DraftBatch::on(&state).at(self.now_ms);
             let mut request = Request::new(writes, Origin::new("review", None));
             request.overrides_approval = true;
             let planned = (!request.writes.is_empty()).then(|| draft.plan(&request));
@@ -263,7 +263,7 @@ impl Editor {
     pub fn summary(&self, request: Request, extent: Extent) -> Result<api::Preview, EditError> {
         let is_restore = request.onto.is_some();
         let mut preview = api::Preview::default();
-        let draft = Draft::on(&self.view).unbounded();
+        let draft = DraftBatch::on(&self.view).unbounded();
         if let Some(run) = self.run_on(draft, request, Naming::Index, &mut preview)?
             && extent == Extent::Effects
         {
@@ -322,12 +322,12 @@ impl Editor {
         naming: Naming,
         preview: &mut api::Preview,
     ) -> Result<Option<DryRun>, EditError> {
-        self.run_on(Draft::on(&self.view), request, naming, preview)
+        self.run_on(DraftBatch::on(&self.view), request, naming, preview)
     }
 
     fn run_on(
         &self,
-        draft: Draft,
+        draft: DraftBatch,
         mut request: Request,
         naming: Naming,
         preview: &mut api::Preview,

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use pennon_evaluator::wire::{JsonEncoder, SharedEvent, SharedFrame, StreamMessage, Visibility};
 use pennon_evaluator::{EnvironmentKey, Version};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use tokio::sync::watch;
 
 use super::proposals::EncodedProposals;
@@ -77,7 +77,7 @@ struct Pace {
 }
 
 impl Channel {
-    pub(super) fn new(scope: Scope, view: View, fresh_at: Option<Duration>) -> Self {
+    pub(super) fn new(scope: Scope, view: MachineView, fresh_at: Option<Duration>) -> Self {
         let published = PublishedView::new(scope, view, fresh_at);
         Self {
             scope: published.scope.clone(),
@@ -102,7 +102,12 @@ impl Channel {
 
     /// Offers a view and the proof that was read before it. Returns when to offer again at the
     /// latest: a change that waits, or the next quiet replacement.
-    pub(super) fn offer(&self, view: &View, fresh_at: Option<Duration>, now: Duration) -> Duration {
+    pub(super) fn offer(
+        &self,
+        view: &MachineView,
+        fresh_at: Option<Duration>,
+        now: Duration,
+    ) -> Duration {
         let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
         let touched = self.published.borrow().is_touched(view);
         if touched && now < pace.wake {
@@ -123,7 +128,12 @@ impl Channel {
 
     /// Shows a view at once, unless a later one is shown. Who follows is woken by news only; says
     /// whether there was any.
-    pub(crate) fn show(&self, view: &View, fresh_at: Option<Duration>, now: Duration) -> bool {
+    pub(crate) fn show(
+        &self,
+        view: &MachineView,
+        fresh_at: Option<Duration>,
+        now: Duration,
+    ) -> bool {
         // Made before the others are kept from reading.
         let (mut later, differs) = self.published.borrow().later(view, fresh_at); // I5
         self.published.send_if_modified(|published| {
@@ -363,7 +373,7 @@ mod tests {
 
     #[test]
     fn a_proof_wakes_streams_at_once_when_the_last_one_runs_out() {
-        let view: View = Arc::new(machine());
+        let view: MachineView = Arc::new(machine());
         let channel = channel(&view);
         let mut follower = channel.follow();
         let at = Duration::from_millis;
@@ -384,13 +394,13 @@ mod tests {
     #[test]
     fn what_is_shown_never_goes_back() {
         let mut machine = machine();
-        let older: View = Arc::new(machine.clone());
+        let older: MachineView = Arc::new(machine.clone());
         write(&mut machine, ObjectId::segment(e(), "a"), "{}");
         let channel = channel(&machine);
         let second = Some(Duration::from_secs(1));
         channel.show(&older, second, Duration::from_secs(1));
         assert_eq!(version(&channel), 4, "I6");
-        let newer: View = Arc::new(machine);
+        let newer: MachineView = Arc::new(machine);
         channel.show(&newer, second, Duration::from_secs(1));
         channel.show(&newer, None, Duration::from_secs(1));
         assert_eq!(channel.follow().borrow().fresh_at, second);

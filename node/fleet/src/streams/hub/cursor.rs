@@ -146,7 +146,7 @@ pub(super) mod tests {
     use pennon_raft_store::command::{ClusterId, Expected, ObjectId, Origin};
     use pennon_raft_store::log::LogId;
     use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-    use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+    use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
     use pennon_raft_store::{codec, command};
 
     use super::*;
@@ -166,7 +166,7 @@ pub(super) mod tests {
             expected: Expected::Any,
         }];
         let origin = Origin::new("t", None);
-        let mut draft = Draft::on(machine);
+        let mut draft = DraftBatch::on(machine);
         let Planned::Batched(item, _) = draft.plan(&Request {
             overrides_approval: false,
             writes,

@@ -17,7 +17,7 @@ use pennon_evaluator::{
     wire::{StreamMessage, Visibility},
 };
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::machine::{Since, View};
+use pennon_raft_store::machine::{MachineView, Since};
 
 use crate::streams::json::JsonEncodings;
 
@@ -54,7 +54,7 @@ pub struct Reads {
 #[derive(Clone, Debug)]
 pub(crate) struct PublishedView {
     pub(crate) scope: Arc<Scope>,
-    pub(crate) view: View,
+    pub(crate) view: MachineView,
     /// A moment before which everything committed is in the view; `None` before the first proof.
     pub(crate) fresh_at: Option<Duration>,
     /// Receipts are wanted up to this version.
@@ -142,7 +142,7 @@ impl PublishedView {
     }
 
     /// Shows a view.
-    pub(crate) fn new(scope: Scope, view: View, fresh_at: Option<Duration>) -> Self {
+    pub(crate) fn new(scope: Scope, view: MachineView, fresh_at: Option<Duration>) -> Self {
         let members = Members::of(&scope, &view).map(Arc::new);
         let settings = Settings::of(&scope, &view);
         Self {
@@ -157,7 +157,7 @@ impl PublishedView {
     }
 
     /// The same for a later view. Says whether it shows anything else.
-    pub(crate) fn later(&self, view: &View, fresh_at: Option<Duration>) -> (Self, bool) {
+    pub(crate) fn later(&self, view: &MachineView, fresh_at: Option<Duration>) -> (Self, bool) {
         let touched = self.is_touched(view);
         let members = match (&self.scope.application, &self.members) {
             (Some(_), Some(before)) if touched => before.later(self, view),
@@ -169,7 +169,8 @@ impl PublishedView {
             true => self.settings,
             false => Settings::of(&self.scope, view),
         };
-        let content = |view: &View, members: Option<&Members>| match &self.scope.application {
+        let content = |view: &MachineView, members: Option<&Members>| match &self.scope.application
+        {
             Some(_) => members.map(|members| members.changed_at),
             None => content_version(&self.scope, view),
         };
@@ -191,8 +192,8 @@ impl PublishedView {
     }
 
     /// Whether anything changed that this could depend on.
-    pub(crate) fn is_touched(&self, later: &View) -> bool {
-        let state = |view: &View| {
+    pub(crate) fn is_touched(&self, later: &MachineView) -> bool {
+        let state = |view: &MachineView| {
             let application = self.scope.application.clone().map(ObjectId::application);
             let object = application.and_then(|id| view.object(&id).map(|object| object.version));
             let settings = settings_version(&self.scope, view);
@@ -286,7 +287,7 @@ impl PublishedView {
     }
 }
 
-fn visibility_of(scope: &Scope, view: &View, members: Option<&Members>) -> Visibility {
+fn visibility_of(scope: &Scope, view: &MachineView, members: Option<&Members>) -> Visibility {
     view.visibility(
         &scope.environment,
         members.map(|members| &*members.now.keys),
@@ -294,20 +295,20 @@ fn visibility_of(scope: &Scope, view: &View, members: Option<&Members>) -> Visib
 }
 
 /// When the environment of a scope last changed.
-fn content_version(scope: &Scope, view: &View) -> Option<Version> {
+fn content_version(scope: &Scope, view: &MachineView) -> Option<Version> {
     let here = view.compiled(&scope.environment);
     here.map(|here| here.changed_at())
 }
 
 /// When its settings did; 0 without an environment.
-fn settings_version(scope: &Scope, view: &View) -> Version {
+fn settings_version(scope: &Scope, view: &MachineView) -> Version {
     let id = ObjectId::environment_object(scope.environment.shared());
     let object = view.object(&id);
     object.map_or(Version::ZERO, |object| object.version)
 }
 
 impl Settings {
-    fn of(scope: &Scope, view: &View) -> Self {
+    fn of(scope: &Scope, view: &MachineView) -> Self {
         let environment = replica::environment(view, &scope.environment).unwrap_or_default();
         Self {
             version: settings_version(scope, view),
@@ -318,7 +319,7 @@ impl Settings {
 
 impl Members {
     /// What the application of a scope needs in a view; `None` without one.
-    fn of(scope: &Scope, view: &View) -> Option<Self> {
+    fn of(scope: &Scope, view: &MachineView) -> Option<Self> {
         let application = scope.application.as_ref()?;
         let keys = view.members(&scope.environment, application)?;
         let version = view.version();
@@ -343,7 +344,7 @@ impl Members {
 
     /// What it needs in a later view, in which something was touched. Versions in between that nobody
     /// looked at stay unknown: another node may have shown them.
-    fn later(&self, before: &PublishedView, view: &View) -> Option<Self> {
+    fn later(&self, before: &PublishedView, view: &MachineView) -> Option<Self> {
         let mut later = Self::of(&before.scope, view)?;
         if later.now.keys == self.now.keys {
             later.now.keys = self.now.keys.clone();
@@ -368,7 +369,7 @@ impl Members {
     }
 }
 
-fn digest_of(scope: &Scope, view: &View, keys: &BTreeSet<StateKey>) -> Digest {
+fn digest_of(scope: &Scope, view: &MachineView, keys: &BTreeSet<StateKey>) -> Digest {
     let here = view.compiled(&scope.environment);
     let states = keys
         .iter()
@@ -407,7 +408,7 @@ mod tests {
         }
     }
 
-    fn view(machine: &Machine) -> View {
+    fn view(machine: &Machine) -> MachineView {
         Arc::new(machine.clone())
     }
 

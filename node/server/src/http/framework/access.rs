@@ -17,7 +17,7 @@ use pennon_client::api;
 use pennon_cluster::auth::{Caller, is_expired};
 use pennon_evaluator::{Token, TokenId, TokenKind, TokenRole};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 
 use super::budget::USUAL_LEN_MAX;
 use super::call::{Call, ENVIRONMENT};
@@ -121,7 +121,7 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
     let here = call.plane().ok().map(|plane| plane.view());
     let workload = workload(call, shown).await?;
     let mapped = workload.as_ref().and_then(|verdict| verdict.as_ref().ok());
-    let known = |view: Option<&View>| match mapped {
+    let known = |view: Option<&MachineView>| match mapped {
         Some(id) => Some(Caller::Holder(view?.token(id.as_str())?.clone())), // I12
         None => tokens.caller(shown?, view),
     };

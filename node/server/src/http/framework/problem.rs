@@ -333,7 +333,7 @@ impl Slug {
         self.meaning().status
     }
 
-    /// The status where the request is no write of ground state. Who sends too much of anything else does so by
+    /// The status where the request is no write of source configuration. Who sends too much of anything else does so by
     /// himself, and is told that; a write that has no room is not its sender's fault.
     pub(crate) fn status_unless(self, writes: bool) -> StatusCode {
         match self {

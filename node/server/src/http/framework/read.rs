@@ -1,6 +1,6 @@
 //! Reads at a stated freshness (I1, I5): which view a request is answered from.
 //!
-//! Ground state is read linearizably unless asked otherwise. What applications act on (snapshots,
+//! Source configuration is read linearizably unless asked otherwise. What applications act on (snapshots,
 //! evaluations) is read *bounded* by default, because it must go on while the cluster has no
 //! leader: from this node alone, if its proof of freshness is within the staleness bound.
 //!
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use pennon_evaluator::{Environment, EnvironmentKey, Freshness, Version, judge};
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use tokio::time::Instant;
 
 use super::answer::{Decided, millis_up};
@@ -46,14 +46,14 @@ pub(crate) enum Consistency {
 /// What a request is answered from.
 #[derive(Clone)]
 pub(crate) struct Read {
-    pub(crate) view: View,
+    pub(crate) view: MachineView,
     pub(crate) decided: Decided,
 }
 
 /// What a request of an environment is answered from.
 #[derive(Clone)]
 pub(crate) struct EnvironmentRead {
-    pub(crate) view: View,
+    pub(crate) view: MachineView,
     pub(crate) decided: Decided,
     pub(crate) key: EnvironmentKey,
     pub(crate) environment: Environment,
@@ -62,7 +62,7 @@ pub(crate) struct EnvironmentRead {
 impl Read {
     fn new(
         plane: &DataPlane,
-        view: View,
+        view: MachineView,
         fresh_at: Option<Duration>,
         bound: Duration,
         how: Consistency,
@@ -207,7 +207,7 @@ async fn fetch(
     how: Consistency,
     min_version: Version,
     wait: Duration,
-) -> Result<(View, Option<Duration>), Problem> {
+) -> Result<(MachineView, Option<Duration>), Problem> {
     let plane = call.plane()?;
     let deadline = Instant::now() + wait;
     let began = plane.now();

@@ -28,18 +28,18 @@ pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 pub(crate) enum Permission {
     /// Anybody.
     Public,
-    /// Read ground state and what is derived from it, rules included.
+    /// Read source configuration and what is derived from it, rules included.
     Read,
     /// Evaluate flags of one environment; never see rules.
     Evaluate,
     /// Receive snapshots and streams of one environment.
     Stream,
-    /// Change ground state; `scoped`: of the environment in the path alone.
+    /// Change source configuration; `scoped`: of the environment in the path alone.
     Write {
         /// Whether the environment in the path bounds what is changed.
         scoped: bool,
     },
-    /// Change ground state; the handler holds each write in the body to what it is about.
+    /// Change source configuration; the handler holds each write in the body to what it is about.
     WriteEach,
     /// Change the roster of one environment: the editor role for all its projects.
     Roster,
@@ -107,7 +107,7 @@ pub(crate) enum Conditions {
 }
 
 impl Conditions {
-    /// Whether the request changes ground state.
+    /// Whether the request changes source configuration.
     pub(crate) fn is_write(self) -> bool {
         matches!(
             self,
@@ -189,7 +189,7 @@ impl Route {
         self
     }
 
-    /// Whether the request changes anything: ground state, the membership, what is known of an
+    /// Whether the request changes anything: source configuration, the membership, what is known of an
     /// evaluator, exposures.
     pub(crate) fn is_change(&self) -> bool {
         let tells = matches!(

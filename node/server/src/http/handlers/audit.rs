@@ -19,7 +19,7 @@ use pennon_evaluator::document::Flag;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::values::PendingChange;
 use pennon_raft_store::values::{KillSwitch, StoredValue};
 use serde::Deserialize;
@@ -65,7 +65,7 @@ struct Filter {
     /// The applications, and the stored pending changes that may write an input. Only some of their lines concern the flag.
     near_inputs: Vec<ObjectId>,
     caller: Caller,
-    view: View,
+    view: MachineView,
     values: Values,
     with_diffs: bool,
     since: Version,
@@ -359,7 +359,7 @@ fn is_decision(change: &PendingChange, version: Version) -> bool {
 
 /// A change as the list shows it.
 fn line(
-    view: &View,
+    view: &MachineView,
     Shown {
         change,
         before,

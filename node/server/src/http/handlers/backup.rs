@@ -1,7 +1,7 @@
-//! The whole ground state at once: as a file, and back.
+//! The whole source configuration at once: as a file, and back.
 //!
 //! A backup is made of one view, so it is one version, whichever node gives it (I3). A restore is a
-//! change set of what differs, applied only onto the ground state that it was found to differ from:
+//! change set of what differs, applied only onto the source configuration that it was found to differ from:
 //! nothing that was written meanwhile is overwritten unseen, and versions rise as with any write (D1).
 //! One that is sent again because its answer was lost gets that answer, whatever differs now (I9).
 //!
@@ -23,11 +23,11 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Digest, Fault, Version, document, json_kind};
 use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::command::{Kind, ObjectId, Outcome, RequestId, WriteResult};
+use pennon_raft_store::deduplication::Known;
 use pennon_raft_store::exposures::{Loss, LossCause};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::Request;
 use pennon_raft_store::raft::Blocking;
-use pennon_raft_store::window::Known;
 use tokio::sync::mpsc;
 
 use super::write::{self, Submitted};
@@ -103,7 +103,7 @@ impl io::Write for Pieces {
     }
 }
 
-/// Makes the ground state exactly what is in the body, or says what that would change.
+/// Makes the source configuration exactly what is in the body, or says what that would change.
 pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
     let mut wanted = changes::read_body(&call, objects).await?;
     let is_record = |object: &ObjectId, _: &mut Arc<str>| object.kind() == Kind::AppliedFile;
@@ -199,7 +199,7 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
 /// The version at which an earlier restore of these values began, if it broke off between two change sets.
 async fn unfinished(
     core: &Core,
-    view: &View,
+    view: &MachineView,
     wanted: &Arc<Wanted>,
 ) -> Result<Option<Version>, Problem> {
     let (view, wanted) = (view.clone(), wanted.clone());
@@ -265,7 +265,7 @@ pub(super) fn note_missing_events(core: &Core, results: &[WriteResult]) {
 }
 
 /// What a request did when it came before.
-fn done_before(view: &View, request: &RequestId) -> Option<Vec<WriteResult>> {
+fn done_before(view: &MachineView, request: &RequestId) -> Option<Vec<WriteResult>> {
     match view.window().look_up(request) {
         Known::Repeat(first) => match &first.outcome {
             Outcome::Written { results, .. } => Some(results.clone()),
@@ -289,7 +289,7 @@ fn made(results: &[WriteResult], wanted: &BTreeMap<ObjectId, Arc<str>>) -> Vec<D
 }
 
 fn answer(
-    found: &View,
+    found: &MachineView,
     onto: Option<Digest>,
     decided: Decided,
     wanted: &BTreeMap<ObjectId, Arc<str>>,

@@ -11,7 +11,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::values::KillSwitch;
 
 use super::history::{self, AsOf, is_whole};
@@ -44,7 +44,7 @@ impl Point {
 /// The environment before the period that is to be undone, and what a partial undo leaves out.
 pub(super) async fn before_period(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     since: &api::UndoSinceEdit,
 ) -> Result<(Earlier, Vec<Warning>), Problem> {
     let environment = EnvironmentKey::try_from(since.environment.as_str()).map_err(invalid)?;
@@ -90,7 +90,7 @@ fn whole(earlier: Earlier, losses: Vec<Loss>) -> Result<Earlier, Problem> {
 /// The policy to go back to.
 pub(super) async fn policy(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     edit: &api::UndoToEdit,
 ) -> Result<EarlierPolicy, Problem> {
     let environment = visible_environment(call, view, &edit.environment)?;
@@ -121,7 +121,7 @@ pub(super) async fn policy(
 /// The environment at a point.
 pub(super) async fn at(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     environment: EnvironmentKey,
     point: Point,
 ) -> Result<Earlier, Problem> {
@@ -131,7 +131,7 @@ pub(super) async fn at(
 
 async fn as_far_as_retained(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     environment: EnvironmentKey,
     point: Point,
 ) -> Result<(Earlier, Vec<Loss>), Problem> {
@@ -152,7 +152,7 @@ async fn as_far_as_retained(
 
 fn read(
     changes: &Changes,
-    view: &View,
+    view: &MachineView,
     environment: EnvironmentKey,
     point: Point,
 ) -> io::Result<(Earlier, Vec<Loss>)> {
@@ -259,7 +259,7 @@ fn as_record(change: &Change) -> Option<KillSwitch> {
 /// Visits the changes after a point. Returns the version of the last one before it, if that is retained.
 fn walk_back(
     changes: &Changes,
-    view: &View,
+    view: &MachineView,
     point: Point,
     mut visit: impl FnMut(&Change),
 ) -> io::Result<Option<Version>> {

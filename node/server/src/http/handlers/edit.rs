@@ -7,9 +7,9 @@ use pennon_client::api;
 use pennon_editing::edits::typed::{Applied, PolicyEdits, nothing_scheduled};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Outcome};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::deduplication::Known;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
-use pennon_raft_store::window::Known;
 
 use super::write::{self, Submitted};
 use super::{changes, pending, preview};
@@ -50,7 +50,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
 }
 
 /// The first response to an Idempotency-Key. Its edits may no longer apply, so the leader is asked without them. (I9)
-async fn repeated(call: &Call, view: &View, policy: &ObjectId) -> Result<Option<Answer>, Problem> {
+async fn repeated(
+    call: &Call,
+    view: &MachineView,
+    policy: &ObjectId,
+) -> Result<Option<Answer>, Problem> {
     let (Some(id), false) = (write::request_id(call)?, call.is_dry_run()) else {
         return Ok(None);
     };
@@ -76,7 +80,7 @@ async fn repeated(call: &Call, view: &View, policy: &ObjectId) -> Result<Option<
 
 async fn apply(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     policy: &ObjectId,
     edits: Vec<api::TargetingEdit>,
 ) -> Result<Applied, Problem> {
@@ -93,7 +97,7 @@ async fn apply(
 
 async fn submit(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     policy: &ObjectId,
     applied: Applied,
 ) -> Result<Answer, Problem> {

@@ -23,7 +23,7 @@ use pennon_events::exposures::recorder::Recorder;
 use pennon_fleet::leases::RemoteReads;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::rebuilt;
 use pennon_raft_store::values::{KillSwitch, StoredValue};
 use serde::Serialize;
@@ -116,7 +116,8 @@ async fn explain_earlier(call: Call, policy: ObjectId, time_ms: u64) -> Result<A
         let values = needed
             .iter()
             .map(|(object, (_, text))| (object.clone(), text.clone()));
-        let then = View::new(rebuilt(&view, values).map_err(|why| Problem::refusal(&why, false))?);
+        let then =
+            MachineView::new(rebuilt(&view, values).map_err(|why| Problem::refusal(&why, false))?);
         let missing = || {
             Problem::new(
                 Slug::NotFound,
@@ -202,7 +203,7 @@ fn single(
 pub(super) struct Asked<'a> {
     pub(super) snapshot: &'a Snapshot,
     /// What the snapshot was made of.
-    view: &'a View,
+    view: &'a MachineView,
     pub(super) subject: &'a Subject,
     pub(super) freshness: Freshness,
     recorder: Option<&'a Recorder>,

@@ -15,10 +15,10 @@ use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, FlagKey};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
+use pennon_raft_store::deduplication::Known;
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{ExperimentConfig, LATE_SECONDS, PhaseSums, StoredValue};
-use pennon_raft_store::window::Known;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 

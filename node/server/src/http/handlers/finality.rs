@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use pennon_editing::warnings::survive_a_repeated_disable;
 use pennon_raft_store::command::{Outcome, RequestId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::deduplication::Known;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request};
-use pennon_raft_store::window::Known;
 
 use crate::core::Core;
 
@@ -57,6 +57,6 @@ impl Finality {
     }
 }
 
-fn remembers(view: &View, id: &RequestId) -> bool {
+fn remembers(view: &MachineView, id: &RequestId) -> bool {
     !matches!(view.window().look_up(id), Known::New)
 }

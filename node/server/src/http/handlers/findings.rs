@@ -13,7 +13,7 @@ use pennon_fleet::exits::BASELINE_MS;
 use pennon_fleet::roster::Census;
 use pennon_fleet::usage::Selection;
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::values::{KillSwitch, PendingChange, Predecessor, StoredValue};
 
 use super::{agenda, counts, receipts, roster, webhooks};
@@ -103,7 +103,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
 struct Checks<'a> {
     call: &'a Call,
     core: &'a Arc<Core>,
-    view: View,
+    view: MachineView,
     /// Those that the caller asks for and may see.
     environments: Vec<EnvironmentKey>,
     deadline: tokio::time::Instant,

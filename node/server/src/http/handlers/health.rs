@@ -15,7 +15,7 @@ use pennon_cluster::cluster::health::Shortfall;
 use pennon_cluster::peer::messages::EventCopy;
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_evaluator::{Code, Environment, Freshness, judge};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 
 use crate::core::Core;
 use crate::http::App;
@@ -58,7 +58,7 @@ pub(crate) struct Looked {
     /// Why it should not; nothing when it should.
     pub(crate) reasons: Vec<String>,
     /// What that was decided on, once the node belongs to a cluster.
-    on: Option<(Arc<Core>, View, Option<Duration>)>,
+    on: Option<(Arc<Core>, MachineView, Option<Duration>)>,
 }
 
 /// Looks whether the node should get traffic for a purpose.
@@ -170,7 +170,11 @@ pub(crate) async fn metrics(call: Call) -> Result<Answer, Problem> {
     Ok(Answer::text(http::StatusCode::OK, CONTENT_TYPE, text))
 }
 
-pub(super) fn stale(plane: &DataPlane, fresh_at: Option<Duration>, view: &View) -> Option<String> {
+pub(super) fn stale(
+    plane: &DataPlane,
+    fresh_at: Option<Duration>,
+    view: &MachineView,
+) -> Option<String> {
     let Some(age) = fresh_at.map(|at| plane.now().saturating_sub(at)) else {
         return Some("this node has not synchronized with a leader since it started".into());
     };

@@ -14,7 +14,7 @@ use pennon_evaluator::{Setting, Version};
 use pennon_raft_store::changes::{Changes, Line, Spared};
 use pennon_raft_store::command::{Change, ObjectId};
 use pennon_raft_store::history::Extent;
-use pennon_raft_store::machine::{Object, View};
+use pennon_raft_store::machine::{MachineView, Object};
 use serde_json::Value;
 
 use super::objects::{as_of, requested, shown, time};
@@ -259,7 +259,7 @@ pub(crate) fn value(change: &Change) -> Option<Value> {
 /// `at`, and gone since, a change would say so.
 pub(super) fn is_whole(
     changes: &Changes,
-    view: &View,
+    view: &MachineView,
     extent: &Extent,
     at: Version,
 ) -> io::Result<bool> {
@@ -301,7 +301,7 @@ pub(super) enum AsOf {
 impl AsOf {
     pub(super) fn find(
         changes: &Changes,
-        view: &View,
+        view: &MachineView,
         object: &ObjectId,
         at: Version,
     ) -> io::Result<Self> {

@@ -8,7 +8,7 @@ use pennon_editing::live::{LivePlan, fingerprint};
 use pennon_editing::releases::review::Review;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Expected;
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::PendingChange;
 
@@ -91,7 +91,7 @@ fn counts_future(call: &Call) -> bool {
 
 async fn plan(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     request: Request,
     in_list: bool,
 ) -> Result<(Vec<LivePlan>, Vec<Warning>), Problem> {
@@ -105,7 +105,11 @@ async fn plan(
     planned.await.map_err(|why| Problem::internal(&why))?
 }
 
-async fn poll(call: &Call, view: &View, plans: Vec<LivePlan>) -> Result<api::LiveReview, Problem> {
+async fn poll(
+    call: &Call,
+    view: &MachineView,
+    plans: Vec<LivePlan>,
+) -> Result<api::LiveReview, Problem> {
     let reviews = &call.core()?.reviews;
     let caller = write::origin(call)?.actor;
     let fingerprint = fingerprint(&plans);

@@ -9,7 +9,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Retention, Setting};
 use pennon_fleet::usage::retirement::{Findings, Retirements};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{EventRetention, PendingAction, PendingChange, StoredValue};
 
@@ -20,7 +20,7 @@ use crate::http::framework::problem::{Problem, Slug};
 /// Fails if the request retires a flag that an environment protects, because it is read.
 pub(super) async fn of_request(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     request: &Request,
 ) -> Result<Vec<Warning>, Problem> {
     let (writes, at_ms) = match deferred(view, request) {
@@ -44,7 +44,7 @@ pub(super) async fn of_request(
 /// The same for the review of a stored change, which refuses nothing.
 pub(super) async fn of_pending(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     change: &PendingChange,
 ) -> Result<Vec<Warning>, Problem> {
     if !change.state.is_open() {
@@ -57,7 +57,10 @@ pub(super) async fn of_pending(
 }
 
 /// The pending change that a request creates or lets go ahead, and its time.
-fn deferred<'a>(view: &'a View, request: &'a Request) -> Option<(&'a PendingChange, Option<u64>)> {
+fn deferred<'a>(
+    view: &'a MachineView,
+    request: &'a Request,
+) -> Option<(&'a PendingChange, Option<u64>)> {
     request.writes.iter().find_map(|write| {
         let Operation::Pending(action) = &write.operation else {
             return None;
@@ -84,7 +87,7 @@ fn writes_of(change: &PendingChange) -> Vec<RequestedWrite> {
 
 async fn find(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     writes: &[RequestedWrite],
     at_ms: Option<u64>,
     retired: Retirements,

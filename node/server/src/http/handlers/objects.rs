@@ -1,4 +1,4 @@
-//! What all resources of ground state have in common: how an object and a list look, and how one
+//! What all resources of source configuration have in common: how an object and a list look, and how one
 //! is read, written and deleted.
 //!
 //! What must hold: `value` is shown as it was written, except for the secrets in a list of webhooks; a page is a range of keys at one version,
@@ -16,7 +16,7 @@ use pennon_editing::search::TargetingSearch;
 use pennon_editing::stored::document;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, Kind, ObjectId};
-use pennon_raft_store::machine::{Machine, Object, View};
+use pennon_raft_store::machine::{Machine, MachineView, Object};
 use pennon_raft_store::plan::Operation;
 use serde_json::Value;
 
@@ -165,7 +165,7 @@ pub(super) fn flag_filter(call: &Call) -> FlagFilter {
     }
 }
 
-fn targeting_search(call: &Call, view: &View) -> Result<TargetingSearch, Problem> {
+fn targeting_search(call: &Call, view: &MachineView) -> Result<TargetingSearch, Problem> {
     let named = |name| {
         call.param(name)
             .map(|key| super::preview::visible_environment(call, view, key))
@@ -199,7 +199,7 @@ pub(super) fn creation(view: &Machine, flag: &str) -> (Option<String>, Option<St
 }
 
 fn page<'a>(
-    view: &View,
+    view: &MachineView,
     mut objects: impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)>,
     limit: usize,
 ) -> String {

@@ -16,7 +16,7 @@ use pennon_cluster::auth::{Caller, is_expired};
 use pennon_evaluator::wire::MEDIA_TYPE_EVENTS;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::machine::{Machine, Since, View};
+use pennon_raft_store::machine::{Machine, MachineView, Since};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -81,11 +81,11 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
 
 struct Notifier {
     plane: Arc<DataPlane>,
-    views: watch::Receiver<View>,
+    views: watch::Receiver<MachineView>,
     caller: Caller,
     environment: EnvironmentKey,
     /// For a caller with hidden flags, the view in which changes were last looked for.
-    compared: Option<View>,
+    compared: Option<MachineView>,
     /// The version in the last event, and when that was sent.
     announced: Option<(Version, Instant)>,
     /// When anything was sent last.
@@ -136,7 +136,7 @@ fn reaches_visible_flag<'a>(
 
 impl Notifier {
     /// A version at or after the last change that concerns the caller. `None` if the environment is gone.
-    fn version_to_announce(&mut self, view: &View) -> Option<Version> {
+    fn version_to_announce(&mut self, view: &MachineView) -> Option<Version> {
         let changed_at = view.compiled(&self.environment)?.changed_at();
         if !self.caller.has_hidden_flags() {
             return Some(changed_at);

@@ -14,7 +14,7 @@ use pennon_editing::warnings::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
     AppliedFile, Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
@@ -311,7 +311,7 @@ async fn commit(
         .find(|object| object.kind() == Kind::Pending);
     let object = object.ok_or_else(|| Problem::internal("an action has no result"))?;
     let (mut views, now_ms) = (core.views(), core.replica.clock.unix_ms());
-    let is_due = |view: &View| {
+    let is_due = |view: &MachineView| {
         view.pending(object.key()).is_some_and(|change| {
             change.state == PendingState::Active
                 && change.step == 0

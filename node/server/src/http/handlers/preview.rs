@@ -14,7 +14,7 @@ use pennon_editing::{movers, placeholder, present};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::Request;
 use serde::de::DeserializeOwned;
 
@@ -163,7 +163,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     ))
 }
 
-pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<Editor, Problem> {
+pub(super) fn editor(
+    call: &Call,
+    view: MachineView,
+    subjects: Vec<Subject>,
+) -> Result<Editor, Problem> {
     let node = call.core()?;
     let plane = node.plane.clone();
     Ok(Editor {
@@ -182,7 +186,7 @@ pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<
 /// The versions of those objects that are [placeholders](placeholder).
 pub(super) async fn placeholders(
     call: &Call,
-    view: View,
+    view: MachineView,
     objects: Vec<ObjectId>,
 ) -> Result<BTreeMap<ObjectId, u64>, Problem> {
     let history = call.core()?.history_reader();
@@ -229,7 +233,7 @@ pub(super) async fn dry_run(
 /// The verdicts and warnings of a list of writes, without its diffs.
 pub(super) async fn summary(
     call: &Call,
-    view: View,
+    view: MachineView,
     request: Request,
     extent: Extent,
 ) -> Result<api::Preview, Problem> {
@@ -246,7 +250,11 @@ pub(super) async fn summary(
 }
 
 /// Fails as the leader would for a limited role.
-pub(super) fn check_projects(call: &Call, view: View, request: &Request) -> Result<(), Problem> {
+pub(super) fn check_projects(
+    call: &Call,
+    view: MachineView,
+    request: &Request,
+) -> Result<(), Problem> {
     let editor = editor(call, view, Vec::new())?;
     editor
         .check_projects(request)
@@ -382,7 +390,7 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
 /// An environment that a request names outside its path.
 pub(super) fn visible_environment(
     call: &Call,
-    view: &View,
+    view: &MachineView,
     key: &str,
 ) -> Result<EnvironmentKey, Problem> {
     let key = EnvironmentKey::try_from(key).map_err(invalid)?;

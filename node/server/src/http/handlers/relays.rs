@@ -19,7 +19,7 @@ use pennon_fleet::protocol::sessions::{Changes, RelayRun};
 use pennon_fleet::streams::hub::heartbeat_of;
 use pennon_fleet::usage::{ReadOrigin, shortened};
 use pennon_raft_store::codec;
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::tail::Tail;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
@@ -48,12 +48,15 @@ fn covers(call: &Call, environment: &str) -> bool {
         .is_none_or(|token| token.covers(environment))
 }
 
-fn environments<'a>(call: &'a Call, view: &'a View) -> impl Iterator<Item = &'a EnvironmentKey> {
+fn environments<'a>(
+    call: &'a Call,
+    view: &'a MachineView,
+) -> impl Iterator<Item = &'a EnvironmentKey> {
     view.environments().filter(|key| covers(call, key.as_str()))
 }
 
 /// The calling relay, in every environment that it may serve, with nothing known of its clients.
-fn relay_run(call: &Call, view: &View, version: Version) -> RelayRun {
+fn relay_run(call: &Call, view: &MachineView, version: Version) -> RelayRun {
     RelayRun {
         profile: clients::profile(call, Reports::Counts),
         floors: environments(call, view)
@@ -86,7 +89,7 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
     };
     let view = view.map_err(|why| Problem::read(&why))?;
     let token = call.caller.token().cloned();
-    let lacks = |view: &View| {
+    let lacks = |view: &MachineView| {
         let is_changed = |key| {
             view.compiled(key)
                 .is_some_and(|here| here.changed_at() > have)

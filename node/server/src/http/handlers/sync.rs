@@ -7,7 +7,7 @@ use pennon_editing::edits::files::{Applier, Past, sync};
 use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::Request;
 use pennon_raft_store::values::AppliedFile;
 use serde_json::json;
@@ -51,7 +51,11 @@ pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
 }
 
 /// Gives each write the warnings about its value. The review of the change set has the others, and any refusal.
-async fn add_warnings(call: &Call, view: View, plan: &mut api::SyncPlan) -> Result<(), Problem> {
+async fn add_warnings(
+    call: &Call,
+    view: MachineView,
+    plan: &mut api::SyncPlan,
+) -> Result<(), Problem> {
     let items = plan.objects.iter();
     let items = items.map(|one| {
         json!(api::Change::new(
@@ -83,7 +87,7 @@ async fn add_warnings(call: &Call, view: View, plan: &mut api::SyncPlan) -> Resu
 
 fn past_of(
     changes: &Changes,
-    view: &View,
+    view: &MachineView,
     object: &ObjectId,
     since: u64,
     applier: Applier,

@@ -14,7 +14,7 @@ use pennon_editing::warnings::{ChangeSet, Naming, Outcome};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version, document};
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
-use pennon_raft_store::machine::View;
+use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request};
 
 use crate::core::Core;
@@ -28,7 +28,7 @@ const INLINE_BYTES_MAX: usize = 4096;
 /// A change set on its way to the leader.
 pub(super) struct Review {
     core: Arc<Core>,
-    before: View,
+    before: MachineView,
     caller: Caller,
     request: Request,
     naming: Naming,

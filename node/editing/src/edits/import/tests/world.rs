@@ -12,7 +12,7 @@ use pennon_raft_store::command::{
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use serde_json::Value;
 
 use crate::edits::import::{Existing, Import, Options, Plan, Write};
@@ -92,7 +92,7 @@ impl World {
             return;
         }
         let origin = Origin::new("test", None);
-        let mut draft = Draft::on(&self.machine).at(1_000);
+        let mut draft = DraftBatch::on(&self.machine).at(1_000);
         match draft.plan(&Request::new(writes, origin)) {
             Planned::Batched(item, Outcome::Written { .. }) => {
                 let base = self.machine.version();

@@ -33,7 +33,7 @@ const PREREQUISITE: &str = "germany";
 #[derive(Clone, Debug)]
 enum WaitingEdit {
     Pending(String),
-    Draft { base: Value, value: Value },
+    DraftBatch { base: Value, value: Value },
 }
 
 #[derive(Clone)]
@@ -214,7 +214,7 @@ impl Cluster {
             }
             Command::Land => match self.waiting[record.here].take()? {
                 WaitingEdit::Pending(key) => land(world, &key),
-                WaitingEdit::Draft { base, value } => world.save_draft(&policy, base, value),
+                WaitingEdit::DraftBatch { base, value } => world.save_draft(&policy, base, value),
             },
             Command::Enable => world.take(here, &Step::Switch(true)),
             Command::Disable => world.take(here, &Step::Switch(false)),
@@ -293,7 +293,7 @@ fn delay_edit(world: &mut World, delay: Delay, wish: Wish, record: &Record) -> O
     let manner = match delay {
         Delay::Schedule => Manner::Deferred(second_author(), Some(world.now_ms + 1)),
         Delay::Approval => Manner::Requested(second_author()),
-        Delay::Draft => {
+        Delay::DraftBatch => {
             let mut edited = world.clone();
             edited.take(here, &edit(wish, record))?;
             let [mut base, value] =
@@ -301,7 +301,7 @@ fn delay_edit(world: &mut World, delay: Delay, wish: Wish, record: &Record) -> O
             if record.now().stage != Stage::Configured {
                 base = Value::Null;
             }
-            return Some(WaitingEdit::Draft { base, value });
+            return Some(WaitingEdit::DraftBatch { base, value });
         }
     };
     world.take_as(manner, here, &edit(wish, record))?;

@@ -690,7 +690,7 @@ impl EnvironmentRecord {
             Command::Land => {
                 let landed = self.waiting.take().unwrap();
                 self.has_several_salts |= !landed.is_undisturbed()
-                    || matches!(landed.command, Command::Later(Delay::Draft, _));
+                    || matches!(landed.command, Command::Later(Delay::DraftBatch, _));
             }
             // A metric guard compares subjects that no earlier split has chosen, unless it continues a percentage.
             Command::StartRollout(plan) if plan.is_guarded => {

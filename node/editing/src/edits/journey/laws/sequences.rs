@@ -174,7 +174,7 @@ fn a_promotion_takes_the_variant_from_nobody_if_the_rules_came_in_another_order(
 
 #[test]
 fn a_trial_ends_although_another_began() {
-    for delay in [Delay::Schedule, Delay::Approval, Delay::Draft] {
+    for delay in [Delay::Schedule, Delay::Approval, Delay::DraftBatch] {
         check(
             2,
             &[
@@ -271,7 +271,7 @@ fn the_last_step_of_a_running_rollout_cannot_be_undone() {
 #[test]
 fn a_draft_conflicts_with_a_default_that_a_rollout_has_borrowed() {
     let commands = [
-        Later(Delay::Draft, Percent(None, On, 100)),
+        Later(Delay::DraftBatch, Percent(None, On, 100)),
         Edit(Percent(None, On, 20)),
         StartRollout(ROLLOUT),
     ];
@@ -391,7 +391,7 @@ fn an_experiment_that_came_back_keeps_the_flag_on_after_a_rollout() {
 fn an_older_removal_conflicts_with_an_edited_rule_that_a_rollout_has_borrowed() {
     let add = Edit(AddRule(Germany, On, 20));
     let start = continue_with(Journey::new(2), &[Edit(Percent(None, On, 20)), Enable, add]);
-    let draft = Later(Delay::Draft, RemoveRule(Germany));
+    let draft = Later(Delay::DraftBatch, RemoveRule(Germany));
     let borrowed = continue_with(
         start,
         &[draft, Edit(Widen(Germany)), StartRollout(RULE_ROLLOUT)],

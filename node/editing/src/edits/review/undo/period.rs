@@ -8,7 +8,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Limits};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::machine::{project_in, refuses_more_subjects};
-use pennon_raft_store::plan::{Draft, Request, lifted};
+use pennon_raft_store::plan::{DraftBatch, Request, lifted};
 use pennon_raft_store::values::{PendingAction, PendingChange, PendingState, StoredValue};
 use serde_json::Value;
 
@@ -146,7 +146,7 @@ impl Editor {
                 "this first cancels {key} ({})",
                 change.summary()
             )));
-            let mut draft = Draft::on(&self.view).at(self.now_ms);
+            let mut draft = DraftBatch::on(&self.view).at(self.now_ms);
             draft.plan(&request);
             reviews.push((key.to_string(), review));
             self.view = draft.machine().clone().into();

@@ -15,7 +15,7 @@ use pennon_raft_store::exposures::{Body, Event, Exposures};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{
     PendingAction, PendingChange, PendingOp, PendingWrite, Ramp, StoredValue,
 };
@@ -84,7 +84,7 @@ impl RealSamples {
 
     fn commit(&mut self, write: RequestedWrite, time_ms: u64) {
         let request = Request::new(vec![write], Origin::new("simulation", None));
-        let items = match Draft::on(&self.machine).at(time_ms).plan(&request) {
+        let items = match DraftBatch::on(&self.machine).at(time_ms).plan(&request) {
             Planned::Batched(item, Outcome::Written { .. }) => vec![item],
             Planned::Answered(Outcome::Written { .. }) => return,
             other => panic!("{other:?}"),

@@ -1,6 +1,6 @@
 //! The request-id window: a retry gets the first answer instead of a second effect (I9).
 //!
-//! Ground state, replicated, decided by `apply` alone: what is remembered, for how long, and in
+//! Source configuration, replicated, decided by `apply` alone: what is remembered, for how long, and in
 //! which order it is forgotten depends only on the number of committed requests. Not on time: the
 //! time of day of a leader may jump by a month, and a request of a second ago must be known then. It
 //! is kept in memory because `apply` must not wait for a disk, and in every snapshot because it must
@@ -43,7 +43,7 @@ pub enum Known {
 
 /// The window. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub struct Window {
+pub struct DeduplicationTable {
     /// It knows nothing: see [`crate::level::Features`].
     off: bool,
     by_key: OrdMap<Arc<str>, Arc<Remembered>>,
@@ -51,11 +51,11 @@ pub struct Window {
     next: u64,
 }
 
-impl Window {
+impl DeduplicationTable {
     /// The same of a release that has a window, or has none.
-    pub(crate) fn of(self, features: Features) -> Window {
+    pub(crate) fn of(self, features: Features) -> DeduplicationTable {
         let off = !features.remembers();
-        Window { off, ..self }
+        DeduplicationTable { off, ..self }
     }
 
     /// Looks a request up.
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_repeat_gets_the_first_answer_and_other_content_is_a_mismatch() {
-        let mut window = Window::default();
+        let mut window = DeduplicationTable::default();
         assert_eq!(window.look_up(&request("a", 1)), Known::New);
         window.remember(request("a", 1), 10, written(7));
         match window.look_up(&request("a", 1)) {
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn the_oldest_goes_first_when_there_are_too_many_whatever_the_time() {
-        let mut window = Window::default();
+        let mut window = DeduplicationTable::default();
         for n in 0..=REQUESTS_MAX as u64 {
             let any_time = n * 7_919 % 1_000 * 86_400_000;
             window.remember(request(&n.to_string(), 0), any_time, written(n));
@@ -167,11 +167,11 @@ mod tests {
 
     #[test]
     fn restoring_in_any_order_keeps_the_order_of_arrival() {
-        let mut first = Window::default();
+        let mut first = DeduplicationTable::default();
         for n in 0..10u64 {
             first.remember(request(&n.to_string(), 0), n, written(n));
         }
-        let mut second = Window::default();
+        let mut second = DeduplicationTable::default();
         for seen in first.iter().cloned().collect::<Vec<_>>().into_iter().rev() {
             second.restore((*seen).clone());
         }
