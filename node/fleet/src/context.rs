@@ -8,7 +8,7 @@ use pennon_cluster::net::BoxFuture;
 use pennon_cluster::offload::EVENT_THREADS;
 use pennon_cluster::peer::PeerClient;
 use pennon_cluster::peer::calls::Call;
-use pennon_cluster::store::read_index::Confirm;
+use pennon_cluster::store::read_index::ReadIndex;
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::raft::{Blocking, Member, Raft};
 
@@ -28,7 +28,7 @@ pub struct NodeContext {
     pub node: u64,
     pub raft: Raft,
     pub peers: PeerClient,
-    pub confirm: Confirm,
+    pub read_index: ReadIndex,
     pub clock: Arc<dyn Clock>,
     pub blocking: Blocking,
     pub store: Box<dyn RecordStore>,

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use pennon_cluster::clock::Clock;
-use pennon_cluster::store::read_index::{Confirm, ReadError};
+use pennon_cluster::store::read_index::{ReadError, ReadIndex};
 use pennon_evaluator::{EnvironmentKey, Snapshot, Version};
 use pennon_events::exposures::recorder::Recorder;
 use pennon_fleet::protocol::clients::ClientKey;
@@ -23,7 +23,7 @@ use crate::broken::Broken;
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct DataPlane {
-    pub(crate) confirm: Confirm,
+    pub(crate) read_index: ReadIndex,
     pub(crate) clock: Arc<dyn Clock>,
     /// When it began to serve, on the monotonic clock.
     pub(crate) started: Duration,
@@ -39,7 +39,7 @@ pub(crate) struct DataPlane {
 
 impl DataPlane {
     pub(crate) fn view(&self) -> MachineView {
-        self.confirm.view()
+        self.read_index.view()
     }
 
     pub(crate) fn cluster(&self) -> ClusterId {
@@ -58,7 +58,7 @@ impl DataPlane {
 
     /// The moment before which everything committed is in the view. Read it before the view (I5).
     pub(crate) fn fresh_at(&self) -> Option<Duration> {
-        self.confirm.fresh_at()
+        self.read_index.fresh_at()
     }
 
     pub(crate) fn staleness(&self) -> Option<Duration> {
@@ -67,7 +67,7 @@ impl DataPlane {
 
     /// Waits for the first proof since the start.
     pub(crate) async fn proved(&self, within: Duration) -> Result<(), ReadError> {
-        let proved = tokio::time::timeout(within, self.confirm.first_proof());
+        let proved = tokio::time::timeout(within, self.read_index.first_proof());
         proved.await.map_err(|_| ReadError::NoQuorum)
     }
 
@@ -79,7 +79,7 @@ impl DataPlane {
     }
 
     pub(crate) async fn confirmed(&self, within: Duration) -> Result<MachineView, ReadError> {
-        self.confirm.confirmed(within).await
+        self.read_index.confirmed(within).await
     }
 
     pub(crate) async fn at_least(
@@ -87,7 +87,7 @@ impl DataPlane {
         version: Version,
         within: Duration,
     ) -> Result<MachineView, ReadError> {
-        self.confirm.at_least(version, within).await
+        self.read_index.at_least(version, within).await
     }
 
     fn loaded(&self) -> MutexGuard<'_, BTreeMap<EnvironmentKey, Arc<Snapshot>>> {

@@ -16,7 +16,7 @@ use pennon_cluster::clock::Clock;
 use pennon_cluster::net::Listen;
 use pennon_cluster::offload;
 use pennon_cluster::peer::upstream::Upstream;
-use pennon_cluster::store::read_index::Confirm;
+use pennon_cluster::store::read_index::ReadIndex;
 use pennon_events::exposures::recorder::Recorder;
 use pennon_fleet::roster::LocalSessions;
 use pennon_fleet::streams::hub::Hub;
@@ -112,7 +112,7 @@ impl Relay {
         let views = watch::Sender::new(MachineView::new(
             stored.unwrap_or_else(|| Machine::new(ClusterId::new(0))),
         ));
-        let (confirm, prover) = Confirm::driven(views.subscribe());
+        let (read_index, prover) = ReadIndex::driven(views.subscribe());
 
         let mut app = App::new(name.clone(), AdminTokens::default());
         app.allowed_hosts =
@@ -131,8 +131,8 @@ impl Relay {
         let app = Arc::new(app);
         let outbox = Arc::new(Outbox::new(upstream.clone(), clock.clone()));
         let plane = Arc::new(DataPlane {
-            hub: Hub::over(confirm.clone(), clock.clone(), is_first, stop.clone()),
-            confirm,
+            hub: Hub::over(read_index.clone(), clock.clone(), is_first, stop.clone()),
+            read_index,
             started: clock.monotonic(),
             sessions: Arc::new(LocalSessions::new(clock.clone(), seed)),
             usage: outbox.clone(),

@@ -17,6 +17,7 @@ mod ended;
 mod event_budgets;
 mod event_loss;
 mod exposures;
+mod failover;
 mod fencing;
 mod findings;
 mod full_disk;
@@ -41,7 +42,6 @@ mod settled;
 mod slow_disk;
 mod slow_relay;
 mod stalled;
-mod succession;
 mod to_all;
 mod worst_day;
 

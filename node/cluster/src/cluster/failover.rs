@@ -23,7 +23,7 @@ use self::service::{Cause, LOOK_INTERVAL, Look, ServiceMeter};
 use crate::net::Connect;
 use crate::peer::PeerClient;
 use crate::peer::messages::{Judgement, Reign as LeaderTerm};
-use crate::store::read_index::Confirm;
+use crate::store::read_index::ReadIndex;
 
 /// The time between two questions to a silent leader's address, and between two polls of the voters.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -42,7 +42,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Failover {
     raft: Raft,
     peers: PeerClient,
-    confirm: Confirm,
+    read_index: ReadIndex,
     connect: Arc<dyn Connect>,
     /// The silence after which a heartbeat is missing.
     silence: Duration,
@@ -74,14 +74,14 @@ impl Failover {
     pub fn new(
         raft: Raft,
         peers: PeerClient,
-        confirm: Confirm,
+        read_index: ReadIndex,
         connect: Arc<dyn Connect>,
         heartbeat: Duration,
     ) -> Self {
         Self {
             raft,
             peers,
-            confirm,
+            read_index,
             connect,
             // A heartbeat may be late.
             silence: heartbeat * 3 / 2,
@@ -170,7 +170,7 @@ impl Failover {
             let next_look = Instant::now() + LOOK_INTERVAL;
             let stalls = self.peers.stalls(leader, next_look).await;
             let cause = meter.on_look(Look {
-                unanswered_since: self.confirm.unanswered_since(),
+                unanswered_since: self.read_index.unanswered_since(),
                 stall: stalls.map(|stalls| Duration::from_millis(stalls.uncommitted_ms)),
                 idle_mark: self.raft.idle_mark(),
                 disk_allowance: self.raft.disk_allowance(),

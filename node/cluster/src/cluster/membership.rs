@@ -26,7 +26,7 @@ use crate::clock::Clock;
 use crate::clock::agreed::AgreedClock;
 pub use crate::peer::messages::MembershipError;
 use crate::peer::{PeerClient, PeerError};
-use crate::store::read_index::Confirm;
+use crate::store::read_index::ReadIndex;
 
 /// Entries that a learner may lack when it gets a vote: it has them before the next heartbeat.
 pub(super) const LAG_MAX: u64 = 1_000;
@@ -54,7 +54,7 @@ pub struct Membership {
     pub node: u64,
     pub raft: Raft,
     pub peers: PeerClient,
-    pub confirm: Confirm,
+    pub read_index: ReadIndex,
     pub clock: Arc<AgreedClock>,
     pub events: Arc<dyn EventHealth>,
     pub autopilot: bool,
@@ -268,7 +268,7 @@ impl Membership {
         let Some(newest) = self.raft.membership_at() else {
             return false;
         };
-        if self.confirm.fresh_at().is_some_and(proved) {
+        if self.read_index.fresh_at().is_some_and(proved) {
             return false;
         }
         let deadline = Instant::now() + ALIVE_MAX;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 use super::calls::*;
 use super::forward::Outbox;
 use super::line::Called;
-use super::lines::Lines;
+use super::lines::MultiplexedConnections;
 use super::messages::{
     Hello, Invitation, Judgement, MembershipError, PeerStatus, Reign, SpaceReport, Stalls,
     Succession, Vitals, Written,
@@ -38,7 +38,7 @@ pub struct PeerClient {
     /// Where members were found (value) who are not where the membership says (key).
     found: Arc<RwLock<BTreeMap<Member, String>>>,
     pub(super) outbox: Arc<Outbox>,
-    lines: Lines,
+    lines: MultiplexedConnections,
     paces: Arc<Paces>,
 }
 
@@ -50,7 +50,7 @@ impl PeerClient {
             cluster,
             found: Arc::default(),
             outbox: Arc::default(),
-            lines: Lines::default(),
+            lines: MultiplexedConnections::default(),
             paces: Arc::default(),
         }
     }

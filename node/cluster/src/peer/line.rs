@@ -73,18 +73,18 @@ pub(super) enum Called {
 }
 
 /// This side of a connection, from which calls go out.
-pub(super) struct Line {
+pub(super) struct MultiplexedConnection {
     write: tokio::sync::Mutex<Box<dyn AsyncWrite + Send + Unpin>>,
     waits: Arc<Waits>,
 }
 
-impl Line {
+impl MultiplexedConnection {
     /// Takes over a connection on which the other side answers.
-    pub(super) fn new(io: impl Io) -> Line {
+    pub(super) fn new(io: impl Io) -> MultiplexedConnection {
         let (read, write) = tokio::io::split(io);
         let waits = Arc::new(Waits::default());
         tokio::spawn(listen(read, waits.clone()));
-        Line {
+        MultiplexedConnection {
             write: tokio::sync::Mutex::new(Box::new(write)),
             waits,
         }
@@ -150,7 +150,7 @@ fn ended_before() -> PeerError {
     PeerError::NotSent("connection already closed".into())
 }
 
-impl Drop for Line {
+impl Drop for MultiplexedConnection {
     fn drop(&mut self) {
         self.waits.end.cancel();
     }

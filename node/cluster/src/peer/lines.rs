@@ -13,7 +13,7 @@ use http_body_util::Full;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout};
 
-use super::line::{CALL_LEN_MAX, Called, Line, PROTOCOL};
+use super::line::{CALL_LEN_MAX, Called, MultiplexedConnection, PROTOCOL};
 use super::transport::{CONNECT_MAX, Http, PeerError, chain};
 
 /// How long a peer that knows no lines is called over HTTP before it is asked again.
@@ -21,17 +21,17 @@ const HTTP_FOR: Duration = Duration::from_secs(10);
 
 /// All lines of a node. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct Lines(Arc<Mutex<BTreeMap<String, Arc<Slot>>>>);
+pub(super) struct MultiplexedConnections(Arc<Mutex<BTreeMap<String, Arc<Slot>>>>);
 
 /// What comes of opening: `None` from a peer that knows no lines.
-type Opened = Result<Option<Arc<Line>>, PeerError>;
+type Opened = Result<Option<Arc<MultiplexedConnection>>, PeerError>;
 
 #[derive(Default)]
 struct Slot(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    line: Option<Arc<Line>>,
+    line: Option<Arc<MultiplexedConnection>>,
     /// Shared by all who wait for it, and on its way whoever goes away: whoever has little time would
     /// never see it done.
     opening: Option<Shared<BoxFuture<'static, Opened>>>,
@@ -54,7 +54,7 @@ impl Slot {
     }
 }
 
-impl Lines {
+impl MultiplexedConnections {
     /// Calls a peer over its line; `None` if that call has to go over HTTP.
     pub(super) async fn call(
         &self,
@@ -137,7 +137,7 @@ async fn open(http: &Http, address: &str) -> Opened {
     }
     let upgraded = hyper::upgrade::on(response).await;
     let io = upgraded.map_err(|why| not_sent(&why))?;
-    Ok(Some(Arc::new(Line::new(TokioIo::new(io)))))
+    Ok(Some(Arc::new(MultiplexedConnection::new(TokioIo::new(io)))))
 }
 
 #[cfg(test)]
@@ -228,7 +228,7 @@ mod tests {
 
     struct Caller {
         http: Http,
-        lines: Lines,
+        lines: MultiplexedConnections,
     }
 
     impl Caller {
@@ -239,7 +239,7 @@ mod tests {
         fn with(connect: impl Connect, tokens: AdminTokens) -> Caller {
             Caller {
                 http: Http::new(Arc::new(connect), tokens),
-                lines: Lines::default(),
+                lines: MultiplexedConnections::default(),
             }
         }
 

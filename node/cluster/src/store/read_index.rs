@@ -46,7 +46,7 @@ pub enum ReadError {
 
 /// The result of the newest successful round.
 #[derive(Clone, Copy, Debug, Default)]
-struct Proof {
+struct ReadIndexResult {
     /// Number of the round, from 1.
     round: u64,
     /// When it began, on the node's monotonic clock.
@@ -55,16 +55,16 @@ struct Proof {
 
 /// Handle to the task that runs the rounds. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Confirm {
+pub struct ReadIndex {
     /// The number of the newest round that has begun.
     begun: watch::Receiver<u64>,
-    proofs: watch::Receiver<Proof>,
+    proofs: watch::Receiver<ReadIndexResult>,
     wanted: Arc<watch::Sender<u64>>,
     raft_views: watch::Receiver<MachineView>,
     unanswered_since: watch::Receiver<Option<Instant>>,
 }
 
-impl Confirm {
+impl ReadIndex {
     /// Starts the rounds: one every `interval`, and at once when a reader waits.
     pub fn start(
         raft: Raft,
@@ -74,7 +74,7 @@ impl Confirm {
         stop: CancellationToken,
     ) -> Self {
         let (begun_tx, begun) = watch::channel(0);
-        let (proofs_tx, proofs) = watch::channel(Proof::default());
+        let (proofs_tx, proofs) = watch::channel(ReadIndexResult::default());
         let (wanted, wanted_rx) = watch::channel(0);
         let raft_views = raft.views();
         let (unanswered_tx, unanswered_since) = watch::channel(None);
@@ -103,12 +103,12 @@ impl Confirm {
     }
 
     /// For a relay, whose rounds are requests to a node.
-    pub fn driven(views: watch::Receiver<MachineView>) -> (Self, Prover) {
+    pub fn driven(views: watch::Receiver<MachineView>) -> (Self, ReadIndexDriver) {
         // Round 1 stands for the proofs that nobody asked for.
         let (begun_tx, begun) = watch::channel(1);
-        let (proofs_tx, proofs) = watch::channel(Proof::default());
+        let (proofs_tx, proofs) = watch::channel(ReadIndexResult::default());
         let wanted = Arc::new(watch::Sender::new(0));
-        let prover = Prover {
+        let prover = ReadIndexDriver {
             begun: begun_tx,
             proofs: proofs_tx,
             wanted: wanted.subscribe(),
@@ -181,11 +181,11 @@ impl Confirm {
         }
     }
 
-    /// Waits until [`Confirm::fresh_at`] is later than this, and asks for no round; false when nobody runs
+    /// Waits until [`ReadIndex::fresh_at`] is later than this, and asks for no round; false when nobody runs
     /// rounds any more.
     pub async fn proof_after(&self, fresh_at: Option<Duration>) -> bool {
         let mut proofs = self.proofs.clone();
-        let is_later = |proof: &Proof| proof.round > 0 && Some(proof.began) > fresh_at;
+        let is_later = |proof: &ReadIndexResult| proof.round > 0 && Some(proof.began) > fresh_at;
         proofs.wait_for(is_later).await.is_ok()
     }
 
@@ -203,14 +203,14 @@ impl Confirm {
     }
 }
 
-/// The other end of [`Confirm::driven`].
-pub struct Prover {
+/// The other end of [`ReadIndex::driven`].
+pub struct ReadIndexDriver {
     begun: watch::Sender<u64>,
-    proofs: watch::Sender<Proof>,
+    proofs: watch::Sender<ReadIndexResult>,
     wanted: watch::Receiver<u64>,
 }
 
-impl Prover {
+impl ReadIndexDriver {
     /// Waits until a reader wants a round, and begins it.
     pub async fn begin(&self) -> u64 {
         let round = *self.begun.borrow() + 1;
@@ -239,7 +239,7 @@ struct Rounds {
     peers: PeerClient,
     clock: Arc<dyn Clock>,
     begun: watch::Sender<u64>,
-    proofs: watch::Sender<Proof>,
+    proofs: watch::Sender<ReadIndexResult>,
     wanted: watch::Receiver<u64>,
 }
 
@@ -256,7 +256,7 @@ impl Rounds {
                 .unwrap_or(false);
             if proved {
                 (proved_round, failures) = (round, 0);
-                self.proofs.send_replace(Proof { round, began }); // I5
+                self.proofs.send_replace(ReadIndexResult { round, began }); // I5
             } else {
                 // Only here: even a sleep of no time lasts until the timer's next millisecond.
                 tokio::time::sleep(RETRY_PAUSE).await;

@@ -8,7 +8,7 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::raft::Raft;
 
-use super::read_index::{Confirm, ReadError};
+use super::read_index::{ReadError, ReadIndex};
 use crate::clock::Clock;
 
 /// This node's Raft handle, with what is needed to tell how fresh its state is. Cheap to clone.
@@ -16,7 +16,7 @@ use crate::clock::Clock;
 pub struct Replica {
     pub node: u64,
     pub raft: Raft,
-    pub confirm: Confirm,
+    pub read_index: ReadIndex,
     pub clock: Arc<dyn Clock>,
 }
 
@@ -28,7 +28,7 @@ impl Replica {
 
     /// How far this node may lag behind the cluster at most: `None` before the first proof (I5).
     pub fn staleness(&self) -> Option<Duration> {
-        self.confirm
+        self.read_index
             .fresh_at()
             .map(|at| self.clock.monotonic().saturating_sub(at))
     }
@@ -39,7 +39,7 @@ impl Replica {
         version: Version,
         within: Duration,
     ) -> Result<MachineView, ReadError> {
-        self.confirm.at_least(version, within).await
+        self.read_index.at_least(version, within).await
     }
 }
 

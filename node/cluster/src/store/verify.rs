@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::store::read_index::Confirm;
+use crate::store::read_index::ReadIndex;
 
 /// Pause between two checks, so that a burst of writes is checked once.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// Starts the checks; the receiver holds the first difference found, for good.
 pub fn start(
     raft: Raft,
-    confirm: Confirm,
+    read_index: ReadIndex,
     blocking: Blocking,
     stop: CancellationToken,
 ) -> watch::Receiver<Option<String>> {
@@ -39,7 +39,7 @@ pub fn start(
     tokio::spawn(async move {
         let mut checked = BTreeMap::new();
         let work = async {
-            confirm.first_proof().await;
+            read_index.first_proof().await;
             tokio::time::sleep(PAUSE).await;
             loop {
                 let view = views.borrow_and_update().clone();

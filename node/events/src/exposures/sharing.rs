@@ -19,7 +19,7 @@ use pennon_cluster::offload::EVENT_THREADS;
 use pennon_cluster::peer::PeerClient;
 use pennon_cluster::peer::calls::Call;
 use pennon_cluster::peer::messages::{EventCopy, Vitals};
-use pennon_cluster::store::read_index::Confirm;
+use pennon_cluster::store::read_index::ReadIndex;
 use pennon_raft_store::exposures::{Event, Exposures, Input, Loss, LossCause, Offer, Stored};
 use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
 use tokio::sync::watch;
@@ -54,7 +54,7 @@ pub struct Sharing {
     pub node: u64,
     pub raft: Raft,
     pub peers: PeerClient,
-    pub confirm: Confirm,
+    pub read_index: ReadIndex,
     pub clock: Arc<AgreedClock>,
     pub blocking: Blocking,
     pub exposures: Collector,
@@ -409,7 +409,7 @@ pub async fn copy(sharing: Weak<Sharing>) {
             return;
         };
         // Until then, the members may be those of long ago.
-        let is_current = here.confirm.fresh_at().is_some();
+        let is_current = here.read_index.fresh_at().is_some();
         let members = here.raft.status().members;
         scrub.step(&here).await;
         if is_current && mending::replace_damaged(&here, &members) {
@@ -439,7 +439,7 @@ pub async fn copy(sharing: Weak<Sharing>) {
             }
             heard.insert(here.node);
             // Before the first ReadIndex, the replicated budgets may be missing, and the default could evict too much.
-            let knows_budgets = here.confirm.fresh_at().is_some();
+            let knows_budgets = here.read_index.fresh_at().is_some();
             if knows_budgets {
                 retention.apply(&here).await;
             }

@@ -27,7 +27,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
 use pennon_cluster::auth::{Caller, is_expired};
 use pennon_cluster::clock::Clock;
-use pennon_cluster::store::read_index::Confirm;
+use pennon_cluster::store::read_index::ReadIndex;
 use pennon_evaluator::wire::{Ages, JsonEncoder, StreamMessage, Visibility};
 use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Snapshot, Version};
 use pennon_raft_store::machine::{MachineView, Since};
@@ -82,15 +82,15 @@ struct Reached(VecDeque<(Version, Duration)>);
 
 /// Where the hub learns what is committed, and how fresh that is.
 struct Source {
-    confirm: Confirm,
+    read_index: ReadIndex,
     clock: Arc<dyn Clock>,
 }
 
 impl Source {
     /// The proof, and the view that it covers: read in this order. (I5)
     fn newest(&self) -> (Option<Duration>, MachineView) {
-        let fresh_at = self.confirm.fresh_at();
-        (fresh_at, self.confirm.view())
+        let fresh_at = self.read_index.fresh_at();
+        (fresh_at, self.read_index.view())
     }
 }
 
@@ -110,14 +110,14 @@ pub struct Subscription {
 impl Hub {
     /// Starts without streams; `first` says that this node never served any before.
     pub fn over(
-        confirm: Confirm,
+        read_index: ReadIndex,
         clock: Arc<dyn Clock>,
         first: bool,
         stop: CancellationToken,
     ) -> Arc<Self> {
         let again = (!first).then(|| clock.monotonic());
         let receipts = Arc::new(Receipts::new(Start::at(clock.unix_ms()), again));
-        let source = Source { confirm, clock };
+        let source = Source { read_index, clock };
         let hub = Arc::new(Self {
             leases: Leases::new(source.clock.clone()).into(),
             source,
@@ -189,7 +189,7 @@ impl Hub {
         }
         Streaming {
             published: channel.follow(),
-            cluster: hub.source.confirm.view().cluster().to_string(),
+            cluster: hub.source.read_index.view().cluster().to_string(),
             open: Open { hub, channel, seat },
             drained: Box::pin(draining.clone().cancelled_owned()),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
@@ -278,7 +278,7 @@ impl Reached {
 
 /// Shows the channels what is committed, as it comes.
 async fn pump(hub: Arc<Hub>) {
-    let mut views = hub.source.confirm.views();
+    let mut views = hub.source.read_index.views();
     let mut reviews = hub.leases.started.subscribe();
     loop {
         views.mark_unchanged();
@@ -290,7 +290,7 @@ async fn pump(hub: Arc<Hub>) {
                 }
             }
             // Not for every proof: readers ask for thousands a second.
-            true = hub.source.confirm.proof_after(fresh_at), if wants_proof => {}
+            true = hub.source.read_index.proof_after(fresh_at), if wants_proof => {}
             Ok(()) = reviews.changed() => hub.wake_reviewed(),
             () = hub.added.notified() => {}
             () = tokio::time::sleep(pause) => {}
@@ -355,7 +355,7 @@ impl Receiving {
             return;
         };
         // Nobody has what this node, from which it would have it, does not have.
-        let version = version.min(self.hub.source.confirm.view().version());
+        let version = version.min(self.hub.source.read_index.view().version());
         let (receipts, now) = (&self.hub.receipts, self.hub.source.clock.monotonic());
         receipts.acknowledge_on(Some(self.stream), &self.environment, client, version, now);
         if let Some(roster) = &self.roster {

@@ -420,7 +420,7 @@ impl Usage {
 
     async fn rounds(&self) {
         // A new member copies as soon as it knows the environments, because the old ones may be replaced next.
-        let _ = timeout(SAVE_INTERVAL, self.context.confirm.first_proof()).await;
+        let _ = timeout(SAVE_INTERVAL, self.context.read_index.first_proof()).await;
         tokio::time::sleep(FIRST_ROUND_AFTER).await;
         for round in 0_u64.. {
             let is_full = round.is_multiple_of(EXCHANGE_EVERY);

@@ -132,7 +132,7 @@ impl Core {
     /// The moment, on the node's monotonic clock, before which everything committed is in the
     /// view: `None` before the first proof (I5). Read it before the view it is to cover.
     pub fn fresh_at(&self) -> Option<Duration> {
-        self.replica.confirm.fresh_at()
+        self.replica.read_index.fresh_at()
     }
 
     /// What this node has applied and how far that may lag behind at most. The proof is read
@@ -155,7 +155,7 @@ impl Core {
     /// # Errors
     /// `NoQuorum` when that cannot be proved in time.
     pub async fn confirmed(&self, within: Duration) -> Result<MachineView, ReadError> {
-        self.replica.confirm.confirmed(within).await
+        self.replica.read_index.confirmed(within).await
     }
 
     /// A view at this version or a later one, at most after `within`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flate2::read::GzDecoder;
 use pennon_cluster::peer::upstream::Upstream;
-use pennon_cluster::store::read_index::Prover;
+use pennon_cluster::store::read_index::ReadIndexDriver;
 use pennon_evaluator::Version;
 use pennon_fleet::protocol::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
 use pennon_fleet::protocol::reviews::OFFERS;
@@ -38,7 +38,7 @@ pub(super) struct Follower {
     pub(super) reporter: Arc<Reporter>,
     pub(super) outbox: Arc<Outbox>,
     pub(super) views: watch::Sender<MachineView>,
-    pub(super) prover: Prover,
+    pub(super) prover: ReadIndexDriver,
     /// Held while an update is applied.
     pub(super) journal: Arc<Mutex<Journal>>,
 }

@@ -67,7 +67,7 @@ impl Reporter {
     }
 
     pub(super) async fn run(self: Arc<Self>) {
-        let (mut wants, mut views) = (self.wanted.subscribe(), self.plane.confirm.views());
+        let (mut wants, mut views) = (self.wanted.subscribe(), self.plane.read_index.views());
         // The sender is the follower's, which ends together with this task.
         let _ = views.wait_for(|view| view.version() > Version::ZERO).await;
         // While receipts are missing: how long to wait for them before the next report.

@@ -12,7 +12,7 @@ use pennon_raft_store::command::{ClusterId, Kind};
 use pennon_raft_store::tail::Tail;
 use pennon_raft_store::values::LostKillSwitch;
 
-use super::{FORMATION_MAX, INTRODUCTION_PAUSE, Shared};
+use super::{BOOTSTRAP_MAX, INTRODUCTION_PAUSE, Shared};
 use crate::core::Core;
 
 const FILE: &str = "REPLACED";
@@ -64,7 +64,7 @@ impl Shared {
         call.tail.set(&CALLER_ADDRESS, &self.member.peer);
         match self
             .greeter
-            .succession(address, call, FORMATION_MAX / 2)
+            .succession(address, call, BOOTSTRAP_MAX / 2)
             .await
         {
             Ok(other) => self.note_succession(other, Some(address.into())),
@@ -89,7 +89,7 @@ impl Shared {
                 caller: None,
                 tail: Tail::default(),
             };
-            self.greeter.succession(address, call, FORMATION_MAX / 2)
+            self.greeter.succession(address, call, BOOTSTRAP_MAX / 2)
         });
         let successions = join_all(calls).await.into_iter().flatten().flatten();
         successions
@@ -191,7 +191,7 @@ impl Shared {
         for _ in 0..REPORT_ATTEMPTS {
             if self
                 .greeter
-                .report_lost(address, successor.cluster, report.clone(), FORMATION_MAX)
+                .report_lost(address, successor.cluster, report.clone(), BOOTSTRAP_MAX)
                 .await
             {
                 return;

@@ -23,7 +23,7 @@ use pennon_raft_store::raft::{Member, Raft};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::{FORMATION_MAX, Shared};
+use super::{BOOTSTRAP_MAX, Shared};
 
 /// An invited node creates and syncs its log before it answers, and starts over if the request is abandoned. With a
 /// deadline shorter than that work, a cluster on a slow disk would never form.
@@ -48,7 +48,7 @@ impl Shared {
             .iter()
             .filter(|address| **address != self.member.peer)
         {
-            let Ok(hello) = self.greeter.hello(address, FORMATION_MAX).await else {
+            let Ok(hello) = self.greeter.hello(address, BOOTSTRAP_MAX).await else {
                 continue;
             };
             if hello.cluster == Some(ours) {
@@ -81,7 +81,7 @@ impl Shared {
     }
 
     /// One step towards belonging to a cluster; true when this node does.
-    pub(super) async fn formation_step(&self, random: &mut StdRng) -> Result<bool, String> {
+    pub(super) async fn bootstrap_step(&self, random: &mut StdRng) -> Result<bool, String> {
         if let Some(raft) = self.raft.get()
             && raft.is_initialized().await?
             && (!self.identity().asking || self.is_taken_in(raft).await?)
@@ -101,7 +101,7 @@ impl Shared {
             .iter()
             .filter(|address| **address != self.member.peer)
         {
-            match self.greeter.hello(address, FORMATION_MAX).await {
+            match self.greeter.hello(address, BOOTSTRAP_MAX).await {
                 Ok(hello) if self.autopilot && hello.formed && hello.node != me.node => {
                     self.survivors.note(address.clone());
                     return Ok(false);
@@ -168,7 +168,7 @@ impl Shared {
             .iter()
             .chain(further.iter().filter(|address| !join.contains(address)))
         {
-            let hello = match self.greeter.hello(address, FORMATION_MAX).await {
+            let hello = match self.greeter.hello(address, BOOTSTRAP_MAX).await {
                 Ok(hello) if hello.node == self.identity().node => continue,
                 Ok(hello) => hello,
                 Err(stranger @ PeerError::Stranger(_)) => {
@@ -199,7 +199,7 @@ impl Shared {
             let me = (self.identity().node, &self.member);
             match self
                 .greeter
-                .ask_in(address, cluster, me, FORMATION_MAX)
+                .ask_in(address, cluster, me, BOOTSTRAP_MAX)
                 .await
             {
                 Ok(()) => {

@@ -20,7 +20,7 @@ use pennon_cluster::cluster::membership::{self, Membership};
 use pennon_cluster::cluster::{autopilot, clocks, health, upgrade};
 use pennon_cluster::net::Connect;
 use pennon_cluster::peer::{Greeter, PeerClient, Transfers};
-use pennon_cluster::store::read_index::Confirm;
+use pennon_cluster::store::read_index::ReadIndex;
 use pennon_cluster::store::replica::Replica;
 use pennon_cluster::store::space::SpaceWatch;
 use pennon_cluster::store::verify;
@@ -73,7 +73,7 @@ use store::{Store, identify, open_exposures};
 pub const NODE_ID_MAX: u64 = 1 << 53;
 
 /// Between two looks at who is there while the cluster forms.
-const FORMATION_PAUSE: Duration = Duration::from_millis(200);
+const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(200);
 
 /// Between two looks at whether the cluster knows where this node is.
 const INTRODUCTION_PAUSE: Duration = Duration::from_secs(1);
@@ -81,7 +81,7 @@ const INTRODUCTION_PAUSE: Duration = Duration::from_secs(1);
 const CUT_OFF: Duration = Duration::from_secs(2);
 
 /// Longest wait for one answer while the cluster forms.
-const FORMATION_MAX: Duration = Duration::from_secs(2);
+const BOOTSTRAP_MAX: Duration = Duration::from_secs(2);
 
 /// Longest wait for another voter to lead when a leader stops.
 const HAND_OVER_MAX: Duration = Duration::from_secs(1);
@@ -392,9 +392,9 @@ impl Shared {
             return why;
         }
         loop {
-            match self.formation_step(random).await {
+            match self.bootstrap_step(random).await {
                 Ok(true) => break,
-                Ok(false) => tokio::time::sleep(FORMATION_PAUSE).await,
+                Ok(false) => tokio::time::sleep(BOOTSTRAP_PAUSE).await,
                 Err(why) => return why,
             }
         }
@@ -409,7 +409,7 @@ impl Shared {
             why = self.announce_cluster() => why,
             // They end by themselves only when they panic, and nothing would do their work.
             () = core.writer.ended() => "the writer task exited unexpectedly".into(),
-            () = core.replica.confirm.ended() => "the ReadIndex task exited unexpectedly".into(),
+            () = core.replica.read_index.ended() => "the ReadIndex task exited unexpectedly".into(),
         }
     }
 
@@ -459,7 +459,7 @@ impl Shared {
                 false => core.membership.other_addresses(&self.member.peer).await,
             };
             for address in &elsewhere {
-                let hello = self.greeter.hello(address, FORMATION_MAX).await;
+                let hello = self.greeter.hello(address, BOOTSTRAP_MAX).await;
                 if hello.is_ok_and(|hello| hello.node == core.node() && hello.member != self.member)
                 {
                     return format!(
@@ -473,14 +473,14 @@ impl Shared {
             let known = known && elsewhere.is_empty();
             if status.leader.is_none() {
                 for address in &self.options.join {
-                    match self.greeter.hello(address, FORMATION_MAX).await {
+                    match self.greeter.hello(address, BOOTSTRAP_MAX).await {
                         Ok(hello) if hello.cluster.is_some_and(|id| id != core.cluster()) => {}
                         Ok(hello) => core.peers.learn(&status.members, &hello.member),
                         Err(why) => self.note_stranger(&why),
                     }
                 }
             }
-            if !known && core.store_member(self.member.clone(), FORMATION_MAX).await {
+            if !known && core.store_member(self.member.clone(), BOOTSTRAP_MAX).await {
                 tracing::info!(api = %self.member.api, peer = %self.member.peer, "updated this node's addresses in the cluster");
             }
             if core.membership.is_removed().await {
@@ -596,11 +596,11 @@ impl Shared {
         let agreed = Arc::new(AgreedClock::new(self.clock.clone()));
         let (clock, stop) = (|| agreed.clone() as Arc<dyn Clock>, || self.stop.clone());
         let (blocking, interval) = (self.store.blocking, self.options.confirm_interval);
-        let confirm = Confirm::start(raft.clone(), peers.clone(), clock(), interval, stop());
+        let read_index = ReadIndex::start(raft.clone(), peers.clone(), clock(), interval, stop());
         let exposures = self.collect_exposures(raft);
         let space = SpaceWatch::start(raft.clone(), peers.clone(), stop());
-        let hub = Hub::over(confirm.clone(), clock(), first, stop());
-        let complaint = verify::start(raft.clone(), confirm.clone(), blocking, stop());
+        let hub = Hub::over(read_index.clone(), clock(), first, stop());
+        let complaint = verify::start(raft.clone(), read_index.clone(), blocking, stop());
         let unchecked = agreed.clone();
         let checked = Box::pin(async move { unchecked.checked().await });
         let writer = Writer::start(raft.clone(), clock(), space.clone(), stop(), checked);
@@ -608,7 +608,7 @@ impl Shared {
         let mut failover = Failover::new(
             raft.clone(),
             peers.clone(),
-            confirm.clone(),
+            read_index.clone(),
             connect,
             heartbeat,
         );
@@ -619,14 +619,14 @@ impl Shared {
         let replica = Replica {
             node,
             raft: raft.clone(),
-            confirm: confirm.clone(),
+            read_index: read_index.clone(),
             clock: clock(),
         };
         let sharing = Arc::new(Sharing {
             node,
             raft: raft.clone(),
             peers: peers.clone(),
-            confirm: confirm.clone(),
+            read_index: read_index.clone(),
             clock: agreed.clone(),
             blocking,
             exposures,
@@ -639,7 +639,7 @@ impl Shared {
             node,
             raft: raft.clone(),
             peers: peers.clone(),
-            confirm: confirm.clone(),
+            read_index: read_index.clone(),
             clock: clock(),
             blocking,
             store: Box::new(store::EventStore(sharing.clone())),
@@ -653,7 +653,7 @@ impl Shared {
         ));
         let recorder = Arc::new(Recorder::new(sharing.clone(), clock(), node, self.seed));
         let plane = DataPlane {
-            confirm: confirm.clone(),
+            read_index: read_index.clone(),
             clock: clock(),
             started: self.clock.monotonic(),
             hub: hub.clone(),
@@ -686,7 +686,7 @@ impl Shared {
                 node,
                 raft: raft.clone(),
                 peers: peers.clone(),
-                confirm,
+                read_index,
                 clock: agreed.clone(),
                 events: sharing.clone(),
                 autopilot: self.autopilot,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::{FORMATION_MAX, INTRODUCTION_PAUSE, Shared};
+use super::{BOOTSTRAP_MAX, INTRODUCTION_PAUSE, Shared};
 
 /// How long all `--join` addresses respond before a cluster forms. Members call them in a third of this time.
 const QUIET: Duration = Duration::from_secs(3);
@@ -73,7 +73,7 @@ impl Shared {
                 .filter(|address| **address != self.member.peer);
             let calls = others.map(|address| {
                 self.greeter
-                    .announce_cluster(address, &self.member.peer, FORMATION_MAX / 2)
+                    .announce_cluster(address, &self.member.peer, BOOTSTRAP_MAX / 2)
             });
             tokio::join!(join_all(calls), tokio::time::sleep(INTRODUCTION_PAUSE));
         }

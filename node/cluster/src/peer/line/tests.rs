@@ -19,7 +19,7 @@ struct Node {
     serving: JoinHandle<io::Result<()>>,
 }
 
-fn node() -> (Line, Node) {
+fn node() -> (MultiplexedConnection, Node) {
     let (near, far) = duplex(64 * 1024);
     let (lets, stop) = (Arc::new(Semaphore::new(0)), CancellationToken::new());
     let (theirs, stops) = (lets.clone(), stop.clone());
@@ -45,7 +45,7 @@ fn node() -> (Line, Node) {
         stop,
         serving,
     };
-    (Line::new(near), node)
+    (MultiplexedConnection::new(near), node)
 }
 
 fn within(time: Duration) -> Instant {
@@ -129,7 +129,7 @@ async fn answers_that_cannot_be_read_end_it() {
         b"",
     ] {
         let (near, mut far) = duplex(1024);
-        let line = Line::new(near);
+        let line = MultiplexedConnection::new(near);
         let called = line.call("echo", b"", within(LONG));
         let answers = async {
             far.write_all(bytes).await.unwrap();
@@ -146,7 +146,7 @@ async fn answers_that_cannot_be_read_end_it() {
 #[tokio::test]
 async fn whoever_stops_while_he_sends_ends_it_and_who_stops_later_does_not() {
     let (near, _far) = duplex(16);
-    let line = Line::new(near);
+    let line = MultiplexedConnection::new(near);
     let mut called = Box::pin(line.call("echo", &[0; 100], within(LONG)));
     assert!(called.as_mut().now_or_never().is_none());
     // This one waits for its turn; nothing of it is sent.
@@ -179,7 +179,7 @@ async fn a_line_that_is_silent_is_given_up_and_one_that_is_only_slow_is_not() {
     assert!(line.is_open());
 
     let (near, _far) = duplex(1024);
-    let line = Line::new(near);
+    let line = MultiplexedConnection::new(near);
     let short = line.call("echo", b"", within(SILENCE_MAX / 2)).await;
     assert!(matches!(short, Called::Late) && line.is_open());
     let short = line.call("echo", b"", within(SILENCE_MAX)).await;
@@ -224,7 +224,7 @@ async fn calls_under_way_are_bounded() {
         std::future::pending()
     };
     let serving = tokio::spawn(serve(far, CancellationToken::new(), answer));
-    let line = Line::new(near);
+    let line = MultiplexedConnection::new(near);
     let calls = (0..2 * UNDER_WAY_MAX).map(|_| line.call("a", b"", within(LONG)));
     let calls = join_all(calls);
     tokio::select! {

@@ -59,7 +59,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     let read = read::environment(&call, Consistency::LastGood, None).await?;
     let plane = call.plane()?.clone();
     let notifier = Notifier {
-        views: plane.confirm.views(),
+        views: plane.read_index.views(),
         plane,
         caller: call.caller.clone(),
         environment: read.key,
