@@ -53,7 +53,7 @@ use crate::platform::process::Instance;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
 use crate::snapshot::held::{FreshnessLog, Restored};
 use crate::transport::alarm::Alarm;
-use crate::transport::bare::{Bare, News, Offered, Offers};
+use crate::transport::bare::{News, Offered, Offers, UpgradedStream};
 use crate::transport::polling::Poll;
 use crate::transport::receipts::Receipts;
 
@@ -384,7 +384,7 @@ impl Driver {
 
     fn acknowledge(&mut self, receipt: ReceiptId, endpoint: usize, version: Version) {
         if let Link::Streaming {
-            source: Source::Bare(bare),
+            source: Source::UpgradedStream(bare),
             ..
         } = &mut self.link
         {
@@ -433,7 +433,7 @@ pub(crate) enum Source {
     /// The body of an answer.
     Body(Connection, Incoming),
     /// The connection itself.
-    Bare(Bare),
+    UpgradedStream(UpgradedStream),
 }
 
 /// The one connection of a client, wherever it stands. Replacing it closes it.
@@ -527,7 +527,7 @@ impl Link {
                             let frame = connection.drive(body.frame()).await;
                             read(*attempt, endpoint, frame, decoder)
                         }
-                        (None, Source::Bare(bare)) => {
+                        (None, Source::UpgradedStream(bare)) => {
                             let news = bare.next(decoder).await;
                             read_bare(*attempt, endpoint, news)
                         }
@@ -539,7 +539,8 @@ impl Link {
                         }
                         _ => event,
                     };
-                    if let (Event::Message { .. }, Source::Bare(bare)) = (&event, source) {
+                    if let (Event::Message { .. }, Source::UpgradedStream(bare)) = (&event, source)
+                    {
                         bare.works();
                     }
                     return event;
@@ -735,7 +736,10 @@ async fn ask_once(
             };
             let mut decoder = FrameDecoder::default();
             decoder.push(&behind);
-            return Ok((Source::Bare(Bare::new(io, offered)), decoder));
+            return Ok((
+                Source::UpgradedStream(UpgradedStream::new(io, offered)),
+                decoder,
+            ));
         }
         // A node understood it, whatever it says; whoever else answers is not asked for it again soon.
         Some(offered) if response.headers().contains_key(HEADER_NODE) => offered.keep(),

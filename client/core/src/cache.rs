@@ -27,7 +27,7 @@ use pennon_evaluator::wire::{
 use pennon_evaluator::{Environment, EnvironmentKey, Snapshot};
 
 use crate::error::Error;
-use crate::snapshot::held::{Held, Restored, Source};
+use crate::snapshot::held::{ClientSnapshot, Restored, Source};
 use crate::snapshot::readable;
 
 const MAGIC: [u8; 8] = *b"PNCACHE\n";
@@ -124,7 +124,7 @@ impl fmt::Display for CacheWarning {
 impl std::error::Error for CacheWarning {}
 
 /// Writes a state down; `None` when it is not known which cluster it is of, or it is too large.
-pub fn encode(held: &Held, identity: &Identity, written: SystemTime) -> Option<Vec<u8>> {
+pub fn encode(held: &ClientSnapshot, identity: &Identity, written: SystemTime) -> Option<Vec<u8>> {
     let snapshot = held.snapshot.to_config_snapshot();
     let hello = StreamMessage::Hello {
         cluster_id: held.cluster_id.as_deref()?.to_owned(),

@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 
 use crate::exposures::Recorder;
 use crate::platform::clock::Clock;
-use crate::snapshot::held::Held;
+use crate::snapshot::held::ClientSnapshot;
 use crate::usage::ReadResult;
 
 /// What to answer beyond the staleness bound. A flag that says `"on_stale": "default"` gives the
@@ -168,8 +168,8 @@ struct Outcome {
 
 /// How the state of an evaluation is kept.
 enum HeldRef<'a> {
-    Borrowed(Option<&'a Held>),
-    Guarded(Guard<Option<Arc<Held>>>),
+    Borrowed(Option<&'a ClientSnapshot>),
+    Guarded(Guard<Option<Arc<ClientSnapshot>>>),
 }
 
 impl Clone for HeldRef<'_> {
@@ -183,7 +183,7 @@ impl Clone for HeldRef<'_> {
 
 impl HeldRef<'_> {
     #[inline]
-    fn get(&self) -> Option<&Held> {
+    fn get(&self) -> Option<&ClientSnapshot> {
         match self {
             HeldRef::Borrowed(held) => *held,
             HeldRef::Guarded(held) => held.as_deref(),
@@ -194,7 +194,7 @@ impl HeldRef<'_> {
 impl Evaluation<'static> {
     #[doc(hidden)]
     pub fn guarded(
-        held: Guard<Option<Arc<Held>>>,
+        held: Guard<Option<Arc<ClientSnapshot>>>,
         terms: Terms<'_>,
         flag: &str,
         subject: &Subject,
@@ -209,7 +209,7 @@ impl Evaluation<'static> {
     /// As [`Page::all_flags`], keeping the state alive.
     #[doc(hidden)]
     pub fn all_guarded(
-        held: Option<Arc<Held>>,
+        held: Option<Arc<ClientSnapshot>>,
         terms: Terms<'_>,
         subject: &Subject,
     ) -> BTreeMap<String, Evaluation<'static>> {
@@ -225,7 +225,7 @@ impl Evaluation<'static> {
 }
 
 impl Evaluation<'_> {
-    fn keeping(self, held: Guard<Option<Arc<Held>>>) -> Evaluation<'static> {
+    fn keeping(self, held: Guard<Option<Arc<ClientSnapshot>>>) -> Evaluation<'static> {
         Evaluation {
             held: HeldRef::Guarded(held),
             outcome: self.outcome,
@@ -350,13 +350,13 @@ pub struct Terms<'a> {
 /// A look at one state: all flags at one version. See `Client::read`.
 #[derive(Clone, Copy)]
 pub struct Page<'a> {
-    held: Option<&'a Held>,
+    held: Option<&'a ClientSnapshot>,
     terms: Terms<'a>,
 }
 
 impl<'a> Page<'a> {
     #[doc(hidden)]
-    pub fn new(held: Option<&'a Held>, terms: Terms<'a>) -> Page<'a> {
+    pub fn new(held: Option<&'a ClientSnapshot>, terms: Terms<'a>) -> Page<'a> {
         Page { held, terms }
     }
 
@@ -481,7 +481,8 @@ impl<'a> Page<'a> {
     #[cold]
     #[inline(never)]
     fn warn_if_stale(&self) {
-        let is_stale = |held: &Held| held.judge_by(self.terms.clock).1 == Freshness::Stale;
+        let is_stale =
+            |held: &ClientSnapshot| held.judge_by(self.terms.clock).1 == Freshness::Stale;
         if self.held.is_none_or(is_stale) {
             self.terms.exposures.counts().warn_if_stopped();
         }
@@ -584,13 +585,18 @@ impl<'a> Page<'a> {
 
     /// A cached snapshot gets no `$host`: its canary rule may be what crashed the previous process.
     #[inline]
-    fn supplied(&self, held: &Held) -> Option<&'a Subject> {
+    fn supplied(&self, held: &ClientSnapshot) -> Option<&'a Subject> {
         let supplied = self.terms.exposures.supplied();
         supplied.filter(|_| held.is_confirmed())
     }
 
     #[inline]
-    fn gives_default(&self, held: &Held, decision: Decision, freshness: Freshness) -> bool {
+    fn gives_default(
+        &self,
+        held: &ClientSnapshot,
+        decision: Decision,
+        freshness: Freshness,
+    ) -> bool {
         if freshness == Freshness::Fresh {
             return false;
         }
@@ -603,7 +609,7 @@ impl<'a> Page<'a> {
 #[cold]
 #[inline(never)]
 fn observe(
-    held: &Held,
+    held: &ClientSnapshot,
     clock: &dyn Clock,
     recorder: &Recorder,
     flag: Option<&str>,
@@ -663,7 +669,7 @@ mod tests {
             policy: StalePolicy::ServeLastGood,
             exposures: &exposures,
         };
-        let (mut held, ada) = (Held::restored(cached, None), Subject::new("ada"));
+        let (mut held, ada) = (ClientSnapshot::restored(cached, None), Subject::new("ada"));
         assert!(!Page::new(Some(&held), terms).is_enabled("f", &ada));
         held.set_proof(AgeBound::new(
             Duration::ZERO,

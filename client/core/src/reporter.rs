@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::error::Error;
 use crate::proposals::ProposalCount;
 use crate::request::{Outgoing, Requests, segment};
-use crate::snapshot::held::Held;
+use crate::snapshot::held::ClientSnapshot;
 use crate::usage::{Counts, Key, ReadResult, shortened};
 
 /// The timeout of one report.
@@ -156,7 +156,7 @@ impl Reporter {
     }
 
     /// Makes counts due by the timer: new results early on, then all of them every minute.
-    pub fn tick(&mut self, counts: &Counts, held: Option<&Held>, now: Duration) {
+    pub fn tick(&mut self, counts: &Counts, held: Option<&ClientSnapshot>, now: Duration) {
         self.collect_proposals(counts, now);
         if self.phase != Phase::Open || !self.is_accepted || now < self.next_at {
             return;
@@ -191,7 +191,7 @@ impl Reporter {
     }
 
     /// Instead of `tick`, for a client without timers: new results are due at once.
-    pub fn flush(&mut self, counts: &Counts, held: Option<&Held>, now: Duration) {
+    pub fn flush(&mut self, counts: &Counts, held: Option<&ClientSnapshot>, now: Duration) {
         let takes_all = now >= self.next_at;
         if takes_all {
             self.next_at = now + INTERVAL_ON_DEMAND;
@@ -200,14 +200,14 @@ impl Reporter {
     }
 
     /// Makes all counts due.
-    pub fn flush_all(&mut self, counts: &Counts, held: Option<&Held>) {
+    pub fn flush_all(&mut self, counts: &Counts, held: Option<&ClientSnapshot>) {
         if self.phase == Phase::Open {
             self.collect(counts, held, true);
         }
     }
 
     /// Makes all counts due, and the goodbye.
-    pub fn close(&mut self, counts: &Counts, held: Option<&Held>, endpoints: usize) {
+    pub fn close(&mut self, counts: &Counts, held: Option<&ClientSnapshot>, endpoints: usize) {
         if !self.is_accepted {
             self.phase = Phase::Closed;
         } else if self.phase == Phase::Open {
@@ -238,7 +238,7 @@ impl Reporter {
         *self = Reporter::default();
     }
 
-    fn collect(&mut self, counts: &Counts, held: Option<&Held>, takes_all: bool) {
+    fn collect(&mut self, counts: &Counts, held: Option<&ClientSnapshot>, takes_all: bool) {
         self.lost += counts.drain(&mut self.waiting);
         self.postpone();
         let mut unknown = BTreeSet::new();

@@ -50,7 +50,7 @@ use self::saves::Saves;
 use self::stream::{HELLO_TIME_FIRST, HELLO_TIME_MAX, Hello, Late, Stream};
 use crate::broken::Broken;
 use crate::error::Error;
-use crate::snapshot::held::{Held, Restored};
+use crate::snapshot::held::{ClientSnapshot, Restored};
 use crate::usage::Counts;
 
 /// The longest time to reach an endpoint.
@@ -185,7 +185,7 @@ pub struct Session {
     settings: Settings,
     rng: Random,
     phase: Phase,
-    held: Option<Arc<Held>>,
+    held: Option<Arc<ClientSnapshot>>,
     endpoints: Endpoints,
     choice: Choice,
     attempts: u64,
@@ -233,7 +233,7 @@ impl Session {
     }
 
     /// Returns what evaluations may read.
-    pub fn held(&self) -> Option<&Arc<Held>> {
+    pub fn held(&self) -> Option<&Arc<ClientSnapshot>> {
         self.held.as_ref()
     }
 
@@ -396,7 +396,7 @@ impl Session {
         if !newer || !matches!(self.phase, Phase::Idle) {
             return Vec::new();
         }
-        let held = Held::restored(restored, self.settings.staleness_max);
+        let held = ClientSnapshot::restored(restored, self.settings.staleness_max);
         self.held = Some(Arc::new(held));
         vec![Effect::Publish]
     }
@@ -724,7 +724,7 @@ impl Session {
         let since = held.map(|held| held.snapshot.version());
         let since = since.filter(|_| !self.full_wanted && self.is_known()); // I6
         // A stored cache can hold substitutes for flags that this client reads.
-        let is_partial = |held: &Arc<Held>| {
+        let is_partial = |held: &Arc<ClientSnapshot>| {
             held.snapshot
                 .to_config_snapshot()
                 .states()

@@ -9,7 +9,7 @@ use pennon_evaluator::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::snapshot::held::{Held, Source};
+use crate::snapshot::held::{ClientSnapshot, Source};
 
 /// The staleness bound, and an age beyond it.
 const BOUND: Duration = Duration::from_secs(10);
@@ -42,14 +42,14 @@ impl State {
         Snapshot::load(&config.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
     }
 
-    pub fn hold(&self, snapshot: Snapshot) -> Held {
+    pub fn hold(&self, snapshot: Snapshot) -> ClientSnapshot {
         let age = if self.stale {
             AGE_STALE
         } else {
             Duration::ZERO
         };
         let proof = AgeBound::new(Duration::ZERO, Duration::ZERO, age);
-        let mut held = Held::new(snapshot, "test".into(), proof, BOUND, None);
+        let mut held = ClientSnapshot::new(snapshot, "test".into(), proof, BOUND, None);
         held.source = Source::Code;
         held
     }

@@ -14,7 +14,7 @@ use pennon_client_core::request::{self, Outgoing, Requests};
 use pennon_client_core::response::{self, Refusal};
 use pennon_client_core::session::{Attempt, Effect, Event, ReceiptId, Session, Settings};
 use pennon_client_core::settings::{self, Address};
-use pennon_client_core::snapshot::held::{FreshnessLog, Held, Restored};
+use pennon_client_core::snapshot::held::{ClientSnapshot, FreshnessLog, Restored};
 use pennon_client_core::stopped::StopCause;
 use pennon_evaluator::Freshness;
 use pennon_evaluator::wire::{FRAME_LEN_MAX_DEFAULT, FrameDecoder, HEADER_USAGE};
@@ -389,7 +389,7 @@ impl Connection {
     fn report_usage(&mut self, flags: &Flags) {
         let now = HostClock.now();
         let (counts, held) = (flags.recorder.counts(), flags.held.as_deref());
-        let is_fresh = |held: &Held| held.freshness(now).1 == Freshness::Fresh;
+        let is_fresh = |held: &ClientSnapshot| held.freshness(now).1 == Freshness::Fresh;
         if !self.is_edge {
             if let Some((id, _)) = self
                 .usage_in_flight()

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pennon_client_core::evaluation::{Evaluation, Getter, Page, StalePolicy, Terms};
 use pennon_client_core::exposures::{Exposures, LossLog, Queue, Queued, Recorder};
 use pennon_client_core::platform::clock::Clock;
-use pennon_client_core::snapshot::held::Held;
+use pennon_client_core::snapshot::held::ClientSnapshot;
 use pennon_evaluator::{Freshness, Subject};
 use serde_json::{Value, json};
 
@@ -20,8 +20,8 @@ thread_local! {
 }
 
 pub(crate) struct Flags {
-    pub(crate) held: Option<Arc<Held>>,
-    pub(crate) pins: BTreeMap<u32, Arc<Held>>,
+    pub(crate) held: Option<Arc<ClientSnapshot>>,
+    pub(crate) pins: BTreeMap<u32, Arc<ClientSnapshot>>,
     policy: StalePolicy,
     pub(crate) recorder: Recorder,
     /// None once the client is closed.

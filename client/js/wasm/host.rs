@@ -9,7 +9,7 @@ use pennon_client_core::cache::{self, CacheWarning};
 use pennon_client_core::exposures::{CAPACITY_DEFAULT, check_capacity};
 use pennon_client_core::platform::clock::Clock;
 use pennon_client_core::snapshot::changes::Change;
-use pennon_client_core::snapshot::held::Held;
+use pennon_client_core::snapshot::held::ClientSnapshot;
 use pennon_client_core::testing::{Flag, State};
 use pennon_evaluator::{FlagKey, Freshness};
 use serde_json::{Value, json};
@@ -87,7 +87,11 @@ fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Valu
     Ok(reply)
 }
 
-fn compile(flags: BTreeMap<String, TestFlag>, version: u64, stale: bool) -> Result<Held, String> {
+fn compile(
+    flags: BTreeMap<String, TestFlag>,
+    version: u64,
+    stale: bool,
+) -> Result<ClientSnapshot, String> {
     let mut state = State {
         version,
         stale,
@@ -118,7 +122,7 @@ impl Host {
     }
 
     /// `Reply` in `src/core.ts`.
-    fn describe(&mut self, before: Option<&Arc<Held>>) -> Value {
+    fn describe(&mut self, before: Option<&Arc<ClientSnapshot>>) -> Value {
         let (held, now) = (self.flags.held.as_ref(), HostClock.now());
         let change = held.and_then(|held| Change::of_held(before.map(Arc::as_ref), held));
         let counters = self.flags.recorder.counters();

@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 
 use crate::platform::logging::emit;
 use crate::session::Event;
-use crate::snapshot::held::{Held, Restored};
+use crate::snapshot::held::{ClientSnapshot, Restored};
 
 /// How long reading the file may hold up the first connection.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
@@ -97,7 +97,7 @@ impl CacheFile {
     }
 
     /// Takes the lock if the client that had it is gone, and has left nothing later than this. (I6)
-    fn take_over(&self, held: &Held) -> Result<(), CacheWarning> {
+    fn take_over(&self, held: &ClientSnapshot) -> Result<(), CacheWarning> {
         let lock = self.try_lock()?;
         let left = match self.read() {
             Ok(left) => left.map(|left| left.snapshot.version()),
@@ -166,7 +166,7 @@ impl CacheFile {
     }
 
     /// Replaces the file.
-    pub(crate) fn save(&self, held: &Held) -> Result<(), CacheWarning> {
+    pub(crate) fn save(&self, held: &ClientSnapshot) -> Result<(), CacheWarning> {
         let failed = |why: &dyn std::fmt::Display| {
             CacheWarning::new(
                 CacheFault::NotWritten,
@@ -275,7 +275,7 @@ impl Cache {
     }
 
     /// Begins to write a state.
-    pub(crate) fn save(&mut self, held: Arc<Held>) {
+    pub(crate) fn save(&mut self, held: Arc<ClientSnapshot>) {
         let (file, version) = (Arc::clone(&self.file), held.snapshot.version());
         self.saving = Some((version, aside(move || file.save(&held))));
     }
@@ -301,7 +301,7 @@ impl Cache {
     }
 
     /// Ends: waits for the write that is on its way and writes the last state, if it is a later one.
-    pub(crate) async fn close(mut self, held: Option<Arc<Held>>) {
+    pub(crate) async fn close(mut self, held: Option<Arc<ClientSnapshot>>) {
         let closing = async {
             if self.saving.is_some() {
                 self.next().await;

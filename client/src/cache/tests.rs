@@ -7,7 +7,7 @@ use pennon_evaluator::{AgeBound, Snapshot};
 
 use super::file::CacheFile;
 use super::*;
-use crate::snapshot::held::Held;
+use crate::snapshot::held::ClientSnapshot;
 use crate::states::{environment, snapshot};
 
 pub(super) fn identity(application: Option<&str>) -> Identity {
@@ -17,11 +17,11 @@ pub(super) fn identity(application: Option<&str>) -> Identity {
     }
 }
 
-pub(super) fn held(at: u64) -> Held {
+pub(super) fn held(at: u64) -> ClientSnapshot {
     let loaded = Snapshot::load(&snapshot(0, at)).unwrap();
     let proof = AgeBound::new(Duration::ZERO, Duration::ZERO, Duration::ZERO);
     let bound = Duration::from_secs(10);
-    Held::new(loaded, "A".into(), proof, bound, None)
+    ClientSnapshot::new(loaded, "A".into(), proof, bound, None)
 }
 
 pub(super) fn bytes(at: u64, application: Option<&str>) -> Vec<u8> {

@@ -30,7 +30,7 @@ use crate::platform::logging::emit;
 use crate::session::Session;
 use crate::snapshot::changes::Changes;
 use crate::snapshot::current::Current;
-use crate::snapshot::held::Held;
+use crate::snapshot::held::ClientSnapshot;
 
 /// Asks the background task to report all counts. The task answers by dropping the request.
 pub(crate) struct CountFlusher(pub(crate) mpsc::Sender<oneshot::Sender<()>>);
@@ -57,7 +57,7 @@ pub(crate) struct Shared {
     late_outcome_warning: Once,
     current: Current,
     /// The state as it was when its version or content last changed; none before the first snapshot.
-    changed: watch::Sender<Option<Arc<Held>>>,
+    changed: watch::Sender<Option<Arc<ClientSnapshot>>>,
     reports: watch::Sender<Report>,
     /// The basis of a status after a fork, where the lock of `reports` may be held for ever.
     initial: Report,
@@ -140,7 +140,7 @@ impl Shared {
 
     /// Lets evaluations read a state, then tells those who wait for its version. Says whether its version or
     /// content is another one.
-    pub(crate) fn publish(&self, held: Option<&Arc<Held>>) -> bool {
+    pub(crate) fn publish(&self, held: Option<&Arc<ClientSnapshot>>) -> bool {
         self.current.replace(held.cloned());
         let mut held = held.cloned();
         let mut has_new_content = false;
@@ -267,7 +267,7 @@ impl Client {
             .saturating_sub(exposures.settled())
     }
 
-    pub(crate) fn held(&self) -> Option<Arc<Held>> {
+    pub(crate) fn held(&self) -> Option<Arc<ClientSnapshot>> {
         self.shared.current.get()
     }
 
@@ -495,7 +495,8 @@ impl Client {
         timeout: Duration,
         enough: impl Fn(Option<Version>) -> bool,
     ) -> Result<Option<Version>, Error> {
-        let version = |held: &Option<Arc<Held>>| held.as_ref().map(|held| held.snapshot.version());
+        let version =
+            |held: &Option<Arc<ClientSnapshot>>| held.as_ref().map(|held| held.snapshot.version());
         let mut changed = self.shared.changed.subscribe();
         let waiting = changed.wait_for(|held| enough(version(held)));
         match tokio::time::timeout(timeout, self.shared.while_running(waiting)).await {
@@ -662,7 +663,7 @@ impl fmt::Debug for Client {
 /// the staleness bound gives STALE answers.
 #[derive(Clone)]
 pub struct Pinned {
-    held: Option<Arc<Held>>,
+    held: Option<Arc<ClientSnapshot>>,
     clock: Arc<dyn Clock>,
     policy: StalePolicy,
     exposures: Arc<Recorder>,

@@ -17,7 +17,7 @@ use crate::exposures::{ExposureCounters, Recorder};
 use crate::net::endpoint::Endpoint;
 use crate::platform::clock::Clock;
 use crate::session::{Counters, Session};
-use crate::snapshot::held::{Held, Source};
+use crate::snapshot::held::{ClientSnapshot, Source};
 
 /// The client at one moment.
 #[derive(Clone, Debug)]
@@ -103,7 +103,7 @@ impl serde::Serialize for Status {
 pub(crate) struct Report {
     pub(crate) endpoint: Endpoint,
     pub(crate) connected_since: Option<Duration>,
-    pub(crate) held: Option<Arc<Held>>,
+    pub(crate) held: Option<Arc<ClientSnapshot>>,
     /// As of the last event; only to notice when it changes.
     pub(crate) freshness: Option<Freshness>,
     pub(crate) polling: bool,
@@ -148,7 +148,7 @@ impl Report {
     // these takes a part over and says whether a watcher should hear of it.
 
     /// Takes over what is held. What was held before is handed back, to be dropped elsewhere.
-    pub(crate) fn hold(&mut self, held: Option<&Arc<Held>>, now: Duration) -> Replaced {
+    pub(crate) fn hold(&mut self, held: Option<&Arc<ClientSnapshot>>, now: Duration) -> Replaced {
         let freshness = held.map(|held| held.freshness(now).1);
         // What was fresh at the last event may have been seen stale since.
         let seen = self.held.as_ref().map(|held| held.freshness(now).1);
@@ -158,7 +158,7 @@ impl Report {
             let before = None;
             return Replaced { is_news, before };
         }
-        let seen = |held: &Arc<Held>| (held.snapshot.version(), held.bound());
+        let seen = |held: &Arc<ClientSnapshot>| (held.snapshot.version(), held.bound());
         is_news |= self.held.as_ref().map(seen) != held.map(seen);
         let before = std::mem::replace(&mut self.held, held.cloned());
         Replaced { is_news, before }
@@ -211,7 +211,7 @@ impl Report {
 /// What a report held before, and whether a watcher should hear of the change.
 pub(crate) struct Replaced {
     pub(crate) is_news: bool,
-    pub(crate) before: Option<Arc<Held>>,
+    pub(crate) before: Option<Arc<ClientSnapshot>>,
 }
 
 /// Waits for the status to change.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 pub use pennon_client_core::snapshot::changes::Change;
 use tokio::sync::watch;
 
-use crate::snapshot::held::Held;
+use crate::snapshot::held::ClientSnapshot;
 
 /// Waits for flags to change.
 ///
@@ -22,14 +22,14 @@ use crate::snapshot::held::Held;
 #[derive(Clone, Debug)]
 pub struct Changes {
     ended: watch::Receiver<bool>,
-    held: watch::Receiver<Option<Arc<Held>>>,
+    held: watch::Receiver<Option<Arc<ClientSnapshot>>>,
     /// What the reader knows of.
-    seen: Option<Arc<Held>>,
+    seen: Option<Arc<ClientSnapshot>>,
 }
 
 impl Changes {
     pub(crate) fn new(
-        mut held: watch::Receiver<Option<Arc<Held>>>,
+        mut held: watch::Receiver<Option<Arc<ClientSnapshot>>>,
         ended: watch::Receiver<bool>,
     ) -> Changes {
         let seen = held.borrow_and_update().clone();

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwapOption, Guard};
 
-use crate::snapshot::held::Held;
+use crate::snapshot::held::ClientSnapshot;
 
 /// Clients of one thread whose states it keeps.
 const KEPT_MAX: usize = 4;
@@ -35,7 +35,7 @@ struct Kept {
     cell: u64,
     /// What the number of the cell was before the state was read.
     number: u64,
-    held: Option<Arc<Held>>,
+    held: Option<Arc<ClientSnapshot>>,
 }
 
 impl Kept {
@@ -51,7 +51,7 @@ pub(crate) struct Current {
     id: u64,
     /// Raised before each change and behind it; even between changes.
     number: AtomicU64,
-    held: ArcSwapOption<Held>,
+    held: ArcSwapOption<ClientSnapshot>,
 }
 
 impl Default for Current {
@@ -66,7 +66,7 @@ impl Default for Current {
 
 impl Current {
     /// Puts a new state in and returns the old one. One at a time.
-    pub(crate) fn replace(&self, held: Option<Arc<Held>>) -> Option<Arc<Held>> {
+    pub(crate) fn replace(&self, held: Option<Arc<ClientSnapshot>>) -> Option<Arc<ClientSnapshot>> {
         // Before the swap: who finds the new state sees this number, or a later one.
         self.number.fetch_add(1, Ordering::Relaxed); // I6
         let before = self.held.swap(held);
@@ -76,18 +76,18 @@ impl Current {
     }
 
     /// Returns the state, counted.
-    pub(crate) fn get(&self) -> Option<Arc<Held>> {
+    pub(crate) fn get(&self) -> Option<Arc<ClientSnapshot>> {
         self.held.load_full()
     }
 
     /// Returns the state, kept alive without counting.
-    pub(crate) fn guard(&self) -> Guard<Option<Arc<Held>>> {
+    pub(crate) fn guard(&self) -> Guard<Option<Arc<ClientSnapshot>>> {
         self.held.load()
     }
 
     /// Runs `f` on the state.
     #[inline]
-    pub(crate) fn with<T>(&self, f: impl FnOnce(Option<&Held>) -> T) -> T {
+    pub(crate) fn with<T>(&self, f: impl FnOnce(Option<&ClientSnapshot>) -> T) -> T {
         let number = self.number.load(Ordering::Acquire);
         let mut f = Some(f);
         let done = KEPT.try_with(|kept| {
@@ -149,11 +149,11 @@ mod tests {
         let put = |at: u64| {
             let proof = AgeBound::new(Duration::ZERO, Duration::ZERO, Duration::ZERO);
             let state = first.with_version(version(at)).unwrap();
-            let held = Held::new(state, "A".into(), proof, Duration::ZERO, None);
+            let held = ClientSnapshot::new(state, "A".into(), proof, Duration::ZERO, None);
             drop(current.replace(Some(Arc::new(held))));
         };
         put(FIRST);
-        let of = |held: Option<&Held>| held.map(|held| held.snapshot.version());
+        let of = |held: Option<&ClientSnapshot>| held.map(|held| held.snapshot.version());
         let ways: [&dyn Fn() -> Option<Version>; 3] = [
             &|| current.with(of),
             &|| of(current.guard().as_deref()),

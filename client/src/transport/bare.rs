@@ -30,7 +30,7 @@ const PLAIN_STREAMS: u8 = 4;
 const UNSENT_LEN_MAX: usize = 512;
 
 /// A connection that was switched to frames.
-pub(crate) struct Bare {
+pub(crate) struct UpgradedStream {
     io: Box<dyn Io>,
     unsent: BytesMut,
     /// Whether what was written may wait in a buffer below.
@@ -50,9 +50,9 @@ pub(crate) enum News {
     Sent(ReceiptId),
 }
 
-impl Bare {
-    pub(crate) fn new(io: Box<dyn Io>, offered: Offered) -> Bare {
-        Bare {
+impl UpgradedStream {
+    pub(crate) fn new(io: Box<dyn Io>, offered: Offered) -> UpgradedStream {
+        UpgradedStream {
             io,
             unsent: BytesMut::new(),
             unflushed: false,

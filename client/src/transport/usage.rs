@@ -16,7 +16,7 @@ use crate::exposures::Recorder;
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{Connection, NoAnswer, Outgoing};
 use crate::net::refusal::refusal;
-use crate::snapshot::held::Held;
+use crate::snapshot::held::ClientSnapshot;
 
 /// Shared with the stream or poll in flight, whose response says what the node accepts.
 #[derive(Clone, Default)]
@@ -87,7 +87,7 @@ impl Usage {
         &mut self,
         requests: Requests<'_>,
         endpoint: usize,
-        held: Option<&Held>,
+        held: Option<&ClientSnapshot>,
         now: Duration,
     ) {
         self.reporter.lock().tick(self.recorder.counts(), held, now);
@@ -149,7 +149,7 @@ impl Usage {
         mut self,
         requests: Requests<'_>,
         endpoint: usize,
-        held: Option<&Held>,
+        held: Option<&ClientSnapshot>,
     ) {
         let endpoints = self.endpoints.len();
         self.reporter

@@ -15,11 +15,11 @@ pub(super) fn identity(application: Option<&str>) -> Identity {
     }
 }
 
-pub(super) fn held(at: u64) -> Held {
+pub(super) fn held(at: u64) -> ClientSnapshot {
     let loaded = Snapshot::load(&snapshot(0, at)).unwrap();
     let proof = AgeBound::new(Duration::ZERO, Duration::ZERO, Duration::ZERO);
     let bound = Duration::from_secs(10);
-    Held::new(loaded, "A".into(), proof, bound, None)
+    ClientSnapshot::new(loaded, "A".into(), proof, bound, None)
 }
 
 pub(super) fn bytes(at: u64, application: Option<&str>) -> Vec<u8> {
@@ -49,7 +49,7 @@ fn what_is_written_is_read_back_and_is_stale() {
         let since_1970 = read.written.unwrap().duration_since(SystemTime::UNIX_EPOCH);
         assert_eq!(since_1970.unwrap().as_secs(), 1_790_000_000);
         // I5: whatever the clock says.
-        let held = Held::restored(read, Some(Duration::MAX));
+        let held = ClientSnapshot::restored(read, Some(Duration::MAX));
         for now in [Duration::ZERO, Duration::from_secs(1), Duration::MAX] {
             assert_eq!(held.freshness(now).1, Freshness::Stale);
             assert_eq!(held.age_max(now), None);
@@ -65,7 +65,7 @@ fn no_time_of_day_makes_a_cache_fresh() {
     for written in [now, now + century, SystemTime::UNIX_EPOCH] {
         let bytes = encode(&held(5), &identity(None), written).unwrap();
         let read = decode(&bytes, &identity(None)).unwrap();
-        let held = Held::restored(read, Some(Duration::MAX));
+        let held = ClientSnapshot::restored(read, Some(Duration::MAX));
         for now in [Duration::ZERO, century, Duration::MAX] {
             assert_eq!(held.freshness(now).1, Freshness::Stale, "{written:?}");
         }

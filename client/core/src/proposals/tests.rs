@@ -7,7 +7,7 @@ use super::*;
 use crate::evaluation::{Page, StalePolicy, Terms};
 use crate::exposures::{Exposures, Recorder};
 use crate::platform::clock::Clock;
-use crate::snapshot::held::Held;
+use crate::snapshot::held::ClientSnapshot;
 use crate::snapshot::readable::{Answer, answer};
 
 #[derive(Debug)]
@@ -93,7 +93,7 @@ fn proposals_are_counted_as_in_the_kit_and_never_served() {
         panic!()
     };
     let proof = AgeBound::new(Duration::ZERO, Duration::ZERO, Duration::ZERO);
-    let held = Held::new(
+    let held = ClientSnapshot::new(
         Snapshot::load(&config).unwrap(),
         "c".into(),
         proof,

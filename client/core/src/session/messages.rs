@@ -16,7 +16,7 @@ use super::stream::{Hello, Stream};
 use super::{Phase, Session, stream_hello};
 use crate::broken::Broken;
 use crate::error::Error;
-use crate::snapshot::held::{Held, Source};
+use crate::snapshot::held::{ClientSnapshot, Source};
 
 /// Why a connection is given up.
 pub(super) enum Trouble {
@@ -173,7 +173,9 @@ impl Session {
             _ => proof,
         };
         let max = self.settings.staleness_max;
-        self.held = Some(Arc::new(Held::new(snapshot, cluster_id, proof, bound, max)));
+        self.held = Some(Arc::new(ClientSnapshot::new(
+            snapshot, cluster_id, proof, bound, max,
+        )));
         self.adopt_visibility();
         self.full_wanted = false;
         self.saves.changed();

@@ -13,7 +13,7 @@ use pennon_evaluator::{
     EncodedState, FlagKey, HOST, Snapshot, StateKey, StateKind, Subject, Version,
 };
 
-use super::held::Held;
+use super::held::ClientSnapshot;
 
 /// Flags that changed, together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Change {
 
     /// The same for what a client holds. Rules on `$host` begin to apply when a node confirms a cached state.
     #[doc(hidden)]
-    pub fn of_held(before: Option<&Held>, after: &Held) -> Option<Change> {
+    pub fn of_held(before: Option<&ClientSnapshot>, after: &ClientSnapshot) -> Option<Change> {
         let mut flags = match before {
             Some(before) if before.has_content_of(after) => Vec::new(),
             _ => differing(before.map(|held| &held.snapshot), &after.snapshot),

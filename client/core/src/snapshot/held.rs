@@ -68,7 +68,7 @@ impl Restored {
 
 /// A state, where it comes from, and how old it can be.
 #[derive(Clone, Debug)]
-pub struct Held {
+pub struct ClientSnapshot {
     pub snapshot: Snapshot,
     /// None when it is not known which cluster this is a state of.
     pub cluster_id: Option<Arc<str>>,
@@ -86,7 +86,7 @@ pub struct Held {
     fresh_until: Option<Duration>,
 }
 
-impl Held {
+impl ClientSnapshot {
     /// Holds what a node sent. `bound_max` is the caller's staleness bound, if there is one.
     pub fn new(
         snapshot: Snapshot,
@@ -94,8 +94,8 @@ impl Held {
         proof: AgeBound,
         environment_bound: Duration,
         bound_max: Option<Duration>,
-    ) -> Held {
-        let mut held = Held {
+    ) -> ClientSnapshot {
+        let mut held = ClientSnapshot {
             snapshot,
             cluster_id: Some(cluster_id),
             source: Source::Node,
@@ -112,8 +112,8 @@ impl Held {
     }
 
     /// Holds what comes from elsewhere: of unknown age, never fresh.
-    pub fn restored(restored: Restored, bound_max: Option<Duration>) -> Held {
-        let mut held = Held {
+    pub fn restored(restored: Restored, bound_max: Option<Duration>) -> ClientSnapshot {
+        let mut held = ClientSnapshot {
             snapshot: restored.snapshot,
             cluster_id: restored.cluster_id,
             source: restored.source,
@@ -130,12 +130,12 @@ impl Held {
     }
 
     /// Whether `$host` applies to it, and did not to an earlier state from a cache.
-    pub fn confirms(&self, earlier: &Held) -> bool {
+    pub fn confirms(&self, earlier: &ClientSnapshot) -> bool {
         self.is_confirmed && !earlier.is_confirmed
     }
 
     /// Whether it is the same version with the same content.
-    pub fn has_content_of(&self, other: &Held) -> bool {
+    pub fn has_content_of(&self, other: &ClientSnapshot) -> bool {
         let (ours, theirs) = (&self.snapshot, &other.snapshot);
         ours.version() == theirs.version()
             && ours.digest() == theirs.digest()
@@ -203,7 +203,7 @@ impl Held {
         self.judge_noting_stale(clock, || {})
     }
 
-    /// As [`Held::judge_by`]. It calls `on_stale` behind the quick check, so a fresh read does not pay for it.
+    /// As [`ClientSnapshot::judge_by`]. It calls `on_stale` behind the quick check, so a fresh read does not pay for it.
     #[inline]
     pub(crate) fn judge_noting_stale(
         &self,
@@ -237,7 +237,7 @@ pub struct FreshnessLog {
 }
 
 impl FreshnessLog {
-    pub fn warning(&mut self, held: Option<&Held>, now: Duration) -> Option<String> {
+    pub fn warning(&mut self, held: Option<&ClientSnapshot>, now: Duration) -> Option<String> {
         let held = held?;
         let freshness = held.freshness(now).1;
         if self.last.unwrap_or(Freshness::Stale) == freshness {
