@@ -1,7 +1,7 @@
 //! The replicated half of Pennon: what is written, how it is decided, and where it is kept.
 //!
 //! ```text
-//!  Request ────────plan──► Item ──Batch──► Raft log ──► Machine::apply ──► View (source configuration,
+//!  Request ────────plan──► Item ──Batch──► Raft log ──► Machine::apply ──► MachineView (source configuration,
 //!   (what people ask)      (decided and     (log/,       (pure, total,      compiled states,
 //!                           compiled)        vote)        same everywhere)   digest, one version)
 //! ```

@@ -347,7 +347,7 @@ fn a_write_from_files_without_a_record_invalidates_only_that_of_apply() {
     let mut flag = pipeline.run("flag get b -o json").json()["value"].take();
     flag["description"] = "older".into();
     let change = json!([{"op": "put", "kind": "flag", "key": "b", "value": flag}]);
-    let admin = pennon_cli::remote::connection::Asking::admin(
+    let admin = pennon_cli::remote::connection::CliContext::admin(
         std::slice::from_ref(&pipeline.node.url),
         None,
         std::time::Duration::from_secs(60),

@@ -421,11 +421,10 @@ async fn strands_clients(context: &CliContext, backup: &Machine) -> Result<bool,
 }
 
 fn predecessor(backup: &Machine) -> Predecessor {
-    let predecessor = Predecessor {
+    Predecessor {
         version: backup.version().get(),
         ..Predecessor::default()
-    };
-    predecessor
+    }
 }
 
 async fn continue_versions(context: &CliContext, backup: &Machine) -> Result<(), Failure> {
