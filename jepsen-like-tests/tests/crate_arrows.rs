@@ -65,7 +65,7 @@ const ARROWS: &[(&str, &str)] = &[
 ];
 
 /// The folders of the crates that make up the binary.
-const NODE_CRATES: &[&str] = &[
+pub(crate) const NODE_CRATES: &[&str] = &[
     "node/import",
     "node/editing",
     "node/analysis",
@@ -224,7 +224,7 @@ const TOP_LEVEL: [&str; 15] = [
 /// Settings of tools that look for them at the top level.
 const TOP_LEVEL_SETTINGS: [&str; 2] = ["deny.toml", "clippy.toml"];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .unwrap()
@@ -446,7 +446,7 @@ fn registry_in(name: &str, text: &str) -> Option<String> {
     None
 }
 
-fn files(directory: &Path, found: &mut Vec<PathBuf>) {
+pub(crate) fn files(directory: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();

@@ -21,6 +21,7 @@ mod kill_switch;
 mod kubernetes;
 mod links;
 mod manual;
+mod old_releases;
 mod openfeature;
 mod released;
 mod versions;
