@@ -133,7 +133,7 @@ pub use model::policy::{
 };
 pub use model::project::{LimitedRole, ProjectError, check_project_name};
 pub use model::retention::Retention;
-pub use model::text::{EncodingError, decode_text, utf8_reader};
+pub use model::text::{EncodingError, decode_text};
 pub use model::token::{SecretHash, Token, TokenId, TokenIdError, TokenKind, TokenRole};
 pub use operators::bucket::bucket;
 pub use operators::ranges;

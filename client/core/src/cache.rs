@@ -195,29 +195,18 @@ pub fn decode(bytes: &[u8], identity: &Identity) -> Result<Restored, CacheWarnin
     }
 }
 
-fn refused(why: &dyn std::fmt::Display) -> Error {
-    Error::settings(format!("invalid bootstrap bytes: {why}"))
-}
-
-/// Reads the bytes given to begin with: a cache, or JSON as an editor or a shell saved it.
+/// Reads the bytes given to begin with, of either form.
 pub fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
-    if is_cache(bytes) {
-        return bootstrap_of_decoded(bytes, identity);
-    }
-    let text = pennon_evaluator::decode_text(bytes).map_err(|e| refused(&e))?;
-    bootstrap_of_decoded(text.as_bytes(), identity)
-}
-
-/// Reads a cache, or JSON in UTF-8 without a byte order mark.
-///
-/// The WebAssembly module calls this, because its host can decode text, and the decoder's tables are large.
-pub fn bootstrap_of_decoded(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
+    let refused =
+        |why: &dyn std::fmt::Display| Error::settings(format!("invalid bootstrap bytes: {why}"));
     if is_cache(bytes) {
         let read = decode(bytes, identity).map_err(|e| refused(&e))?;
         let source = Source::Bootstrap;
         return Ok(Restored { source, ..read });
     }
-    let answer = readable::answer(bytes, &identity.environment).map_err(|e| refused(&e))?;
+    let text = pennon_evaluator::decode_text(bytes).map_err(|e| refused(&e))?;
+    let answer =
+        readable::answer(text.as_bytes(), &identity.environment).map_err(|e| refused(&e))?;
     let config = match answer {
         readable::Answer::Full(config) => config,
         readable::Answer::Changes(delta) => {

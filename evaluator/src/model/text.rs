@@ -1,13 +1,8 @@
 //! Decodes text as editors and shells save it: UTF-8, or UTF-16 with a byte order mark. Nothing is guessed.
+//!
+//! Applications link this, so it uses only the standard library.
 
 use std::borrow::Cow;
-use std::io::{self, BufRead, BufReader, Cursor, Read};
-
-use encoding_rs_io::DecodeReaderBytesBuilder;
-
-/// A byte that never occurs in UTF-8.
-const INVALID: u8 = 0xff;
-const REPLACEMENT_CHARACTER: &[u8] = "\u{fffd}".as_bytes();
 
 /// Bytes that are invalid in their encoding, or contain a NUL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,63 +24,40 @@ pub struct EncodingError {
 /// assert!(decode_text(b"a\nK\xf6ln").unwrap_err().to_string().contains("line 2"));
 /// ```
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
-    // Nearly every request body takes this path, which copies nothing.
-    if let Ok(text) = str::from_utf8(bytes)
-        && !text.starts_with('\u{feff}')
-        && !text.contains('\0')
-    {
-        return Ok(Cow::Borrowed(text));
+    let (text, is_valid) = match bytes {
+        [0xff, 0xfe, rest @ ..] => valid_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => valid_utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => valid_utf8(rest),
+    };
+    let nul = text.find('\0');
+    if is_valid && nul.is_none() {
+        return Ok(text);
     }
-    let mut utf8 = Vec::new();
-    let read = utf8_reader(bytes).and_then(|mut reader| reader.read_to_end(&mut utf8));
-    debug_assert!(read.is_ok(), "reading a slice cannot fail");
-    match String::from_utf8(utf8) {
-        Ok(text) => Ok(Cow::Owned(text)),
-        Err(error) => {
-            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            let line = valid.split(|byte| *byte == b'\n').count();
-            Err(EncodingError { line })
-        }
+    let before_error = &text[..nul.unwrap_or(text.len())];
+    let line = before_error.split('\n').count();
+    Err(EncodingError { line })
+}
+
+/// The text before the first invalid byte, and whether that is all of it.
+fn valid_utf8(bytes: &[u8]) -> (Cow<'_, str>, bool) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (text.into(), true),
+        Err(error) => (
+            String::from_utf8_lossy(&bytes[..error.valid_up_to()]),
+            false,
+        ),
     }
 }
 
-/// Decodes a stream as [`decode_text`] does. Whatever that refuses comes out as invalid UTF-8, so the caller must
-/// validate what it reads, and can then name the line or skip it.
-///
-/// # Errors
-/// The start of the input cannot be read.
-pub fn utf8_reader(mut input: impl Read) -> io::Result<impl BufRead> {
-    let mut mark = Vec::new();
-    input.by_ref().take(2).read_to_end(&mut mark)?;
-    let is_utf16 = matches!(mark[..], [0xff, 0xfe] | [0xfe, 0xff]);
-    let decoded = DecodeReaderBytesBuilder::new()
-        .utf8_passthru(true)
-        .strip_bom(true)
-        .build(Cursor::new(mark).chain(input));
-    // Given a buffer of this size, the decoder never splits a character between two reads.
-    Ok(BufReader::new(Strict { decoded, is_utf16 }))
-}
-
-/// Turns what the decoder lets through, but must be refused, into invalid UTF-8.
-struct Strict<R> {
-    decoded: R,
-    is_utf16: bool,
-}
-
-impl<R: Read> Read for Strict<R> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let len = self.decoded.read(out)?;
-        let text = &mut out[..len];
-        if !self.is_utf16 && !text.contains(&0) {
-            return Ok(len);
-        }
-        for at in 0..len {
-            // The decoder replaces invalid UTF-16 and reports no error, so its replacement is the only evidence.
-            let was_invalid = self.is_utf16 && text[at..].starts_with(REPLACEMENT_CHARACTER);
-            if was_invalid || text[at] == 0 {
-                text[at] = INVALID;
-            }
-        }
-        Ok(len)
+/// As [`valid_utf8`].
+fn valid_utf16(bytes: &[u8], unit_of: fn([u8; 2]) -> u16) -> (Cow<'_, str>, bool) {
+    let (pairs, odd_byte) = bytes.as_chunks();
+    let mut text = String::new();
+    for decoded in char::decode_utf16(pairs.iter().copied().map(unit_of)) {
+        let Ok(character) = decoded else {
+            return (text.into(), false);
+        };
+        text.push(character);
     }
+    (text.into(), odd_byte.is_empty())
 }

@@ -5,6 +5,7 @@ mod delimited;
 mod json;
 pub mod keys;
 mod lines;
+mod utf8;
 
 use std::io;
 

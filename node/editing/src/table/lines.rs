@@ -3,7 +3,8 @@
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use flate2::read::MultiGzDecoder;
-use pennon_evaluator::utf8_reader;
+
+use super::utf8::utf8_reader;
 
 /// Bounds memory. A node accepts far less.
 pub(super) const ROW_BYTES_MAX: usize = 16 << 20;
