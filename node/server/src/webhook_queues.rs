@@ -4,8 +4,7 @@
 //! others copy it, and a new leader continues from the newest copy. Any copy is safe to continue from, because it holds
 //! its position in the history together with the undelivered events before that position. An older one only repeats more.
 //!
-//! The event store's checkpoint stays before every undelivered event. A leader without a queue, such as one of release
-//! 0.2.0, resumes from there.
+//! The event store's checkpoint stays before every undelivered event. A leader without a queue resumes from there.
 
 mod file;
 pub(crate) mod queue;

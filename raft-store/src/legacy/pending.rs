@@ -3,6 +3,8 @@
 //! They finish as they began. Converting one would change its version, and so fail preconditions and send webhooks. It
 //! could also move subjects: a guarded rollout in a layer hashes twice, which no plain split reproduces.
 
+use crate::model::values::{Canary, Metric, PendingChange, PendingEffect};
+
 /// Which steps a rollout writes. Each generation includes the changes of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Generation {
@@ -51,4 +53,30 @@ pub(crate) fn is_override_by_timeline(latest: impl Fn(&str) -> Option<u64>) -> b
 /// of a suspension nor the effect that was shown.
 pub(crate) fn has_unknown_suspension(is_suspended: bool, has_shown_effect: bool) -> bool {
     is_suspended && !has_shown_effect
+}
+
+/// Whether the effect that a change without an approval stores may be out of date. Releases before 0.4.0 did not update
+/// it, and did not record what the policy uses.
+pub(crate) fn may_be_outdated(effect: &PendingEffect) -> bool {
+    effect.uses.is_none()
+}
+
+/// Whether a rollout reads the stored metric of this key. One from below level 8 has no copy of its metric.
+pub(crate) fn reads_stored_metric(change: &PendingChange, key: &str) -> bool {
+    let guard = change
+        .rollout
+        .as_ref()
+        .and_then(|ramp| ramp.metric.as_deref());
+    change.definitions.is_empty() && guard == Some(key)
+}
+
+/// The definition by which such a rollout judges. Below level 8, every guard counted the events of browsers.
+pub fn guard_definition(mut stored: Metric) -> Metric {
+    stored.browser_events = true;
+    stored
+}
+
+/// Whether a canary's hosts were chosen below level 14, which did not record the services that they test.
+pub fn has_unrecorded_services(canary: &Canary) -> bool {
+    canary.attempts > 0 && canary.tested.is_none()
 }

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::forecast::{Expecting, Forecast, is_bound_by_approval, turn};
+use crate::legacy;
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId};
 use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingWrite};
@@ -177,13 +178,13 @@ impl<'a> Binding<'a> {
     }
 }
 
-/// What a write may do, if that is limited. Without an approval, releases before 0.4.0 did not keep it up to date.
+/// What a write may do, if that is limited.
 pub(super) fn bound_effect<'a>(
     change: &PendingChange,
     write: &'a PendingWrite,
 ) -> Option<&'a PendingEffect> {
     let shown = write.shown.as_ref();
-    shown.filter(|shown| is_bound_by_approval(change) || shown.uses.is_some())
+    shown.filter(|shown| is_bound_by_approval(change) || !legacy::pending::may_be_outdated(shown))
 }
 
 /// Skipping a million keys is much faster than reading them.

@@ -1,6 +1,7 @@
 //! Protects what the guard of an open rollout reads.
 
 use super::{Authority, Decided, DraftBatch, Refused};
+use crate::legacy;
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
 use crate::model::values::PendingChange;
 
@@ -35,14 +36,11 @@ pub(super) fn check(
 }
 
 fn reads(change: &PendingChange, object: &ObjectId) -> bool {
-    let Some(ramp) = &change.rollout else {
+    if change.rollout.is_none() {
         return false;
-    };
+    }
     match object.kind() {
-        // A rollout from before level 8 has no copy of its metric.
-        Kind::Metric => {
-            change.definitions.is_empty() && ramp.metric.as_deref() == Some(object.key())
-        }
+        Kind::Metric => legacy::pending::reads_stored_metric(change, object.key()),
         _ => {
             [false, true]
                 .into_iter()

@@ -52,8 +52,8 @@ impl Gate<'_> {
                 }
                 Some(_) => {}
                 None => {
-                    let needs = "nodes of 0.6.0, and a token for this environment";
-                    object(format!("it cannot be judged; that needs {needs}"), true);
+                    let text = "it cannot be judged; that needs a token for this environment";
+                    object(text.into(), true);
                 }
             }
             let mut lacking = BTreeMap::<_, u64>::new();

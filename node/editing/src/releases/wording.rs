@@ -167,8 +167,7 @@ pub(super) fn warnings(ramp: &Ramp, before: Option<&Policy>) -> Vec<Warning> {
     }
     if attribute != SUBJECT_KEY && !ramp.metrics().is_empty() {
         messages.push(format!(
-            "a metric guard counts values of {attribute} instead of subjects, \
-             and is blind while clients before 0.3.0 report exposures"
+            "a metric guard counts values of {attribute} instead of subjects"
         ));
     }
     let is_new_key_split = ramp.bucket_by.is_none() && ramp.from_percent.is_none();

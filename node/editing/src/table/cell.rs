@@ -49,7 +49,7 @@ pub(crate) fn unescape(cell: &str) -> String {
     if escape(&text) == cell {
         text
     } else if needs_apostrophe(rest) {
-        // Releases before 0.3.0 escape only the start of a cell.
+        // A file may escape only the start of a cell, as the first exports did.
         rest.into()
     } else {
         cell.trim().into()

@@ -167,7 +167,7 @@ impl Entry {
                         .iter()
                         .map(|name| format!(", approved by {name}")),
                 );
-                // `import`, and `apply` before 0.4.0, recognize their changes by how the reason begins.
+                // `import` recognizes its changes by how the reason begins.
                 if let Some(why) = &change.reason {
                     reason = format!("{why} ({reason})");
                 }

@@ -119,7 +119,7 @@ impl Worker {
         if !self.queue(Queue::has_room) {
             return Ok(false);
         }
-        // Without its checkpoint, what release 0.2.0 has delivered would be sent again.
+        // A webhook without a queue resumes from its checkpoint, or would send everything again.
         if let Err(why) = self.core.sharing.store() {
             return Err(io::Error::other(why.to_string()));
         }

@@ -27,7 +27,7 @@ pub(super) struct Successor {
     cluster: ClusterId,
     /// The version up to which it has this cluster's writes.
     version: u64,
-    /// The peer address of one of its members. A caller of release 0.4.0 gives none.
+    /// The peer address of one of its members, if its call had one.
     address: Option<String>,
 }
 

@@ -325,7 +325,7 @@ async fn check_member(context: &CliContext, url: &str, cluster: &str) -> Result<
         None,
     );
     match ready.await {
-        // Release 0.3.0 does not name its cluster.
+        // A node that names no cluster may be of this one.
         Ok(ready) if ready.header(HEADER_CLUSTER).is_some_and(|id| id != cluster) => Ok(()),
         Ok(_) if relays::is_relay(&admin).await.unwrap_or(false) => Ok(()),
         Ok(ready) if ready.staleness().is_some_and(|age| age <= FRESH_MAX) => {

@@ -1,6 +1,6 @@
 //! Members: their part in decisions, and changes of it.
 //!
-//! A change of one voter is one entry. A leader of 0.3.0 takes two steps, through a joint configuration.
+//! A change of one voter is one entry. A stored log can still end in a joint configuration, which the next leader completes.
 //!
 //! What must hold: one change at a time through a node; nobody is called a voter, or none, for sure before
 //! that is committed; a change goes on when whoever asked for it gives up.

@@ -142,7 +142,7 @@ impl Situation<'_> {
         })
     }
 
-    /// The services that have canaries.  Below feature level 14, there is no record of them.
+    /// The services that have canaries. Without a record of them, these are the ones that read the flag on its hosts.
     fn tested(&self) -> impl Iterator<Item = (&String, &Hosts)> {
         self.fleet
             .services

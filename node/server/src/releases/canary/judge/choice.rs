@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
+use pennon_raft_store::legacy;
 use pennon_raft_store::values::CanaryAction;
 
 use super::{CanaryVerdict, Host, Hosts, Rival, Situation, listed, wait};
@@ -12,7 +13,7 @@ use super::{CanaryVerdict, Host, Hosts, Rival, Situation, listed, wait};
 /// A report within this time of a start may have only the reads of the startup.
 pub(super) const STARTUP_MS: u64 = 20_000;
 const NO_READER: &str = "no host has reported reading the flag since the rollout began. Reads of all flags, \
-    reads as a prerequisite, and clients that run on demand or are older than 0.4.0 do not count. \
+    reads as a prerequisite, and clients that run on demand do not count. \
     Advancing the rollout skips the canary, and nothing has been tested then";
 
 /// Whether many machines can have this name at once, as all instances on Cloud Run do.
@@ -238,9 +239,9 @@ impl Situation<'_> {
         choice
     }
 
-    /// Whether the hosts were chosen below feature level 14.
+    /// Whether the hosts stay as they were chosen, because nothing says which services they test.
     fn keeps_choice(&self) -> bool {
-        self.canary.attempts > 0 && self.canary.tested.is_none()
+        legacy::pending::has_unrecorded_services(self.canary)
     }
 
     /// Says what to wait for, if that lets the canary test more services than `covered`.
