@@ -11,6 +11,7 @@ mod since_0_5;
 mod since_0_6;
 mod three_nodes;
 mod transcript;
+mod trimmed;
 mod unfinished;
 mod v0_1;
 mod v0_2;

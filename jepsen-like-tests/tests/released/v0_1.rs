@@ -38,7 +38,7 @@ async fn assert_whole(released: &Released) {
     assert_items(released, "/v1/audit", "audit.json").await;
     let exposures = "/v1/environments/compat/exposures";
     assert_items(released, exposures, "exposures.json").await;
-    released.run("diff --prune -f export");
+    released.run("diff -f export");
     assert_assignments(released, "new-cache").await;
     released.assert_self_check_passes().await;
 }
@@ -48,6 +48,7 @@ async fn its_data_directory_opens_with_tokens_history_and_exposures() {
     let mut released = Released::unpack(COMMIT);
     released.serve("data").await;
     assert_whole(&released).await;
+    released.run("diff --prune -f export");
 }
 
 #[tokio::test]
@@ -56,6 +57,7 @@ async fn its_snapshot_and_log_give_the_same_without_the_history_database() {
     std::fs::remove_dir_all(released.path("data/state")).unwrap();
     released.serve("data").await;
     assert_whole(&released).await;
+    released.run("diff --prune -f export");
 }
 
 #[tokio::test]

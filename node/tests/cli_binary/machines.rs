@@ -5,9 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 
 use pennon_cluster::net::tls::{Files, Identity};
+use pennon_raft_store::level::FLOOR;
 use pennon_server::settings::Given;
 
-use crate::support::{Folder, Signal, Single, free_address};
+use crate::support::{Folder, Signal, Single, free_address, run};
 
 const SERVE: &str = "serve --supervised --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0";
 
@@ -208,15 +209,23 @@ fn systemd_is_notified_over_an_abstract_socket() {
 }
 
 #[test]
-fn a_held_feature_level_is_shown_and_named_where_it_matters() {
-    let node = Single::start_with(&[("PENNON_MAX_FEATURE_LEVEL", "13")]);
-    for line in ["env create prod", "flag create f", "flag enable f -e prod"] {
-        node.run(line).exits(0);
-    }
-    node.run("cluster status")
-        .prints("feature level 13: held by PENNON_MAX_FEATURE_LEVEL on");
-    node.run("doctor")
-        .prints("feature level 13 is held by PENNON_MAX_FEATURE_LEVEL on every member");
-    node.run(r#"setting put history --dry-run --value {"total":1}"#)
-        .complains("PENNON_MAX_FEATURE_LEVEL");
+fn the_floor_can_be_held_and_no_lower_level() {
+    let folder = Folder::new();
+    let data = folder.path("data");
+    let line = format!(
+        "serve --data {} --max-feature-level {}",
+        data.display(),
+        FLOOR - 1
+    );
+    run(&Vec::from_iter(line.split_whitespace()), &[])
+        .exits(2)
+        .complains(&format!("must be at least {FLOOR}"));
+    assert!(!data.exists());
+
+    let node = Single::start_with(&[("PENNON_MAX_FEATURE_LEVEL", &FLOOR.to_string())]);
+    node.run("env create prod").exits(0);
+    assert_eq!(
+        node.run("cluster status -o json").json()["feature_level"],
+        FLOOR
+    );
 }
