@@ -219,7 +219,7 @@ api_types! {
         protected: Vec<String>,
         /// In a dry run: whether one of them has the setting `always_confirm`.
         always_confirm?: bool,
-        /// The first 20 affected flags, including dependents.
+        /// With `subjects`: their results in the first 20 affected flags, including dependents.
         effects: Vec<FlagEffect>,
         /// The number of affected flags.
         effects_total: usize,
@@ -247,28 +247,18 @@ api_types! {
         after?: Value,
     }
 
-    /// The effect on one flag.
+    /// What a change does to the test subjects in one flag.
     struct FlagEffect {
         /// The environment.
         environment: String,
         /// The flag.
         flag: String,
-        /// The share of 10,000 sample keys without attributes whose result changes. It will be removed; use `movers`.
-        #[serde(default)]
+        /// The share of the test subjects whose result changes.
         moved_percent: f64,
-        /// The rules and the default whose split changes. It will be removed; use `movers`.
-        #[serde(default)]
-        audiences: Vec<AudienceEffect>,
+        /// Always empty. The CLI of 0.7.0 requires it.
+        audiences: Vec<Value>,
         /// The test subjects.
         subjects: Vec<SubjectEffect>,
-    }
-
-    /// The effect on the subjects of one rule while the flag is on.
-    struct AudienceEffect {
-        /// The rule's condition, or "the default rule".
-        audience: String,
-        /// The share that changes variant.
-        moved_percent: f64,
     }
 
     /// The variants of a test subject. Null is the caller's default.

@@ -26,9 +26,9 @@ api_types! {
         /// Of a paused or suspended change: how what it would do differs from what it showed. Resuming accepts that.
         #[serde(default)]
         differences: Vec<super::ObjectDiff>,
-        /// The first 20 flags that its start affects.
+        /// The number of flags that its start affects.
         #[serde(default)]
-        effects: Vec<super::FlagEffect>,
+        effects_total: usize,
         /// Who gains and who loses when it starts.
         movers?: super::Movers,
         /// In a few words.

@@ -83,7 +83,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         now_ms: 0,
         deferral: Default::default(),
         subjects: Vec::new(),
-        sample_size: 10_000,
         work_left: 0.into(),
         loaded: Box::new(|_| None),
     };

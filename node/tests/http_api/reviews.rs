@@ -82,7 +82,10 @@ async fn a_flag_that_appears_moves_everyone_from_the_default_in_the_code() {
         .await
         .ok();
     for reply in [first, preview(&admin, &flag()).await.ok()] {
-        assert_eq!(reply.json["effects"][0]["moved_percent"], 100.0);
+        assert_eq!(
+            reply.json["movers"]["flags"][0]["groups"][0]["percent"],
+            100.0
+        );
     }
     node.shutdown().await;
 }

@@ -185,7 +185,7 @@ async fn a_scheduled_edit_is_checked_and_reviewed_after_the_earlier_ones() {
         api.post("/v1/changes:preview", json!({"edit": edit}))
     };
     assert_eq!(
-        preview(percent(0)).await.ok().json["effects"][0]["moved_percent"],
+        preview(percent(0)).await.ok().json["movers"]["flags"][0]["groups"][0]["percent"],
         100.0
     );
     let unknown = json!({"op": "add_rule", "when": [{"op": "in_segment", "values": "nope"}], "variant": "on"});
@@ -237,7 +237,12 @@ async fn a_cancelled_rollout_does_not_return_the_default_of_an_early_disable() {
     let review = api
         .send("POST", &format!("{cancel}?dry_run=true"), &[], None)
         .await;
-    assert!(review.json["effects"][0]["moved_percent"].as_f64().unwrap() > 45.0);
+    assert!(
+        review.json["movers"]["flags"][0]["groups"][0]["percent"]
+            .as_f64()
+            .unwrap()
+            > 45.0
+    );
     api.send("POST", &cancel, &[], None).await.ok();
     assert_eq!(stored(&api).await["default"], json!({"variant": "off"}));
 }

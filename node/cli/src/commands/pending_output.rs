@@ -192,7 +192,7 @@ pub(super) async fn show(context: &CliContext, id: &str) -> Result<Version, Fail
         .diffs
         .iter()
         .try_for_each(|diff| print_diff(terminal, &object_name(&diff.object), &diff.lines))?;
-    crate::output::review::print_effects(terminal, review.movers.as_ref(), &review.effects)?;
+    crate::output::review::print_effects(terminal, review.movers.as_ref(), &[])?;
     if !review.differences.is_empty() {
         terminal.line("\nThis differs from what it showed:")?;
     }

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_client::api::{AudienceEffect, FlagEffect, FlagMovers, Movers, Preview, SubjectEffect};
-use pennon_evaluator::document::{Flag, Policy};
+use pennon_client::api::{FlagEffect, FlagMovers, Movers, Preview, SubjectEffect};
 use pennon_evaluator::{Code, EnvironmentKey, StateKey, StateKind, Subject};
 use pennon_raft_store::command::{CompiledChange, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -11,8 +10,7 @@ use pennon_raft_store::machine::Machine;
 use super::review::Editor;
 use crate::movers::{self, Versions};
 use crate::present::status;
-use crate::present::words::{self, condition, rounded};
-use crate::reassignment::moved_percent;
+use crate::present::words;
 use crate::stored::{document, flag_of};
 
 const EFFECTS_MAX: usize = 20;
@@ -103,7 +101,7 @@ impl Editor {
                 }
                 adapt(&policy, &mut entries[0]);
             }
-            if at < EFFECTS_MAX {
+            if at < EFFECTS_MAX && !self.subjects.is_empty() {
                 preview
                     .effects
                     .push(self.effect(versions, key.key(), &mut entries));
@@ -165,7 +163,7 @@ impl Editor {
         then.is_none() || then == now && self.is_placeholder(policy).unwrap_or(false)
     }
 
-    /// The figures for subjects without attributes, and the results of the caller's test subjects.
+    /// The results of the caller's test subjects.
     fn effect(
         &self,
         versions: &Versions<'_>,
@@ -181,16 +179,13 @@ impl Editor {
                 ))
             })
         };
-        let sample = (0..self.sample_size).map(|n| results(&Subject::new(format!("sample-{n}"))));
-        let moved = sample.filter(|[before, after]| before != after).count();
-        let mut effect = build!(FlagEffect {
-            environment: versions.environment.to_string(),
-            flag: flag.into(),
-            moved_percent: moved as f64 * 100.0 / f64::from(self.sample_size),
-            audiences: audiences(versions.views, versions.environment, flag)
-        });
+        let mut subjects = Vec::new();
+        let mut moved = 0;
         for subject in &self.subjects {
             let results = results(subject);
+            if results[0] != results[1] {
+                moved += 1;
+            }
             let [before, after] =
                 results.map(|result| result.map(|(variant, _)| variant.to_owned()));
             if before == after
@@ -202,13 +197,18 @@ impl Editor {
                     words::name(subject.key())
                 ));
             }
-            effect.subjects.push(build!(SubjectEffect {
+            subjects.push(build!(SubjectEffect {
                 subject_key: subject.key().into(),
                 before,
                 after
             }));
         }
-        effect
+        build!(FlagEffect {
+            environment: versions.environment.to_string(),
+            flag: flag.into(),
+            moved_percent: f64::from(moved) * 100.0 / subjects.len() as f64,
+            subjects
+        })
     }
 }
 
@@ -300,36 +300,4 @@ fn status_change(views: [&Machine; 2], policy: &ObjectId) -> Option<String> {
     });
     let (before, after) = before.zip(after)?;
     (before != after).then(|| format!("status: {before} → {after}"))
-}
-
-fn audiences(
-    views: [&Machine; 2],
-    environment: &EnvironmentKey,
-    flag: &str,
-) -> Vec<AudienceEffect> {
-    let object = ObjectId::policy(environment.clone(), flag);
-    let [Some(before), Some(after)] = views.map(|view| document::<Policy>(view, &object)) else {
-        return Vec::new();
-    };
-    let salt = document::<Flag>(views[1], &ObjectId::flag(flag)).and_then(|flag| flag.salt);
-    let new_rules = after
-        .rules
-        .iter()
-        .filter(|rule| !before.rules.contains(rule));
-    let rules = new_rules.filter_map(|rule| {
-        let old = before.rules.iter().find(|old| old.when == rule.when)?;
-        // Other subjects take part in another experiment, so the splits alone do not say who moves.
-        (old.experiment() == rule.experiment())
-            .then(|| (condition(&rule.when), &old.serve, &rule.serve))
-    });
-    let default = ("the default rule".into(), &before.default, &after.default);
-    let changed = rules.chain([default]).filter(|(_, old, new)| old != new);
-    let effects = changed.map(|(audience, old, new)| {
-        let moved_percent = rounded(moved_percent(old, new, salt.as_deref().unwrap_or(flag)));
-        build!(AudienceEffect {
-            audience,
-            moved_percent
-        })
-    });
-    effects.collect()
 }

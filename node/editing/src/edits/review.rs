@@ -47,8 +47,6 @@ pub struct Editor {
     pub deferral: Deferral,
     /// Evaluated before and after.
     pub subjects: Vec<Subject>,
-    /// The number of generated subjects from which the moved share is estimated.
-    pub sample_size: u32,
     /// What remains of [`WORK_MAX`](crate::movers::WORK_MAX) for this request.
     pub work_left: Cell<u64>,
     pub loaded: LoadedSnapshots,

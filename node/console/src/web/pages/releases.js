@@ -77,7 +77,7 @@ async function reviewOf(page, key, liveReview) {
     warnings,
     diffs,
     differences = [],
-    effects = [],
+    effects_total: total,
     movers,
   } = await api.read(api.path('pending-changes', key, 'review'));
   const [flags, all] = await Promise.all([page.store.list('flag'), page.store.list('pending')]);
@@ -103,9 +103,9 @@ async function reviewOf(page, key, liveReview) {
     leadView(movers?.sentence),
     changed,
     warningList(warnings),
-    effects.length > 0 && moversView(movers),
+    total > 0 && moversView(movers),
     views,
-    effects.length > 0 && liveReview?.(effects.length),
+    total > 0 && liveReview?.(total),
   ];
 }
 

@@ -513,7 +513,6 @@ impl World {
             } else {
                 Vec::new()
             },
-            sample_size: 1,
             work_left: 0.into(),
             loaded: Box::new(|_| None),
         }

@@ -139,13 +139,6 @@ impl Editor {
         if let Some(sentence) = sentence.filter(|_| at_ms > self.now_ms) {
             sentence.insert_str(0, &format!("At {}: ", time::to_the_minute(at_ms)));
         }
-        // A rollout moves subjects between its rule and the default, so the share within either misleads.
-        if change.rollout.is_some() {
-            preview
-                .effects
-                .iter_mut()
-                .for_each(|effect| effect.audiences.clear());
-        }
     }
 
     /// What the author and the approver of a pending change should know. Its writes are judged like any others.

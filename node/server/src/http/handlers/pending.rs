@@ -517,7 +517,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
             summary: pennon_editing::present::title::of_pending(&view, &change),
             diffs: review.diffs(),
             differences: review.differences(),
-            effects: preview.effects,
+            effects_total: preview.effects_total,
             movers: preview.movers,
             warnings: [editor.pending_warnings(&review), preview.warnings, losses].concat()
         }))

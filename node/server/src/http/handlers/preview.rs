@@ -27,7 +27,6 @@ use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::{access, json};
 
 const SUBJECTS_MAX: usize = 100;
-const SAMPLE_SIZE: u32 = 10_000;
 
 pub(super) fn invalid(why: impl ToString) -> Problem {
     Problem::faults(&[Fault::new("", why.to_string())])
@@ -177,7 +176,6 @@ pub(super) fn editor(
         view,
         caller: call.caller.clone(),
         subjects,
-        sample_size: SAMPLE_SIZE,
         work_left: movers::WORK_MAX.into(),
         loaded: Box::new(move |key| plane.cached_snapshot(key).map(Arc::unwrap_or_clone)),
     })

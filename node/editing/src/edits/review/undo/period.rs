@@ -101,7 +101,7 @@ impl Editor {
         }
         for (key, review) in cancellations {
             preview.cancels.get_or_insert_default().push(key);
-            preview.effects_total += review.effects.len();
+            preview.effects_total += review.effects_total;
             preview.effects.splice(0..0, review.effects);
             if let Some(cancelled) = review.movers {
                 let movers = preview.movers.get_or_insert_default();
