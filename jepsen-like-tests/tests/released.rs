@@ -1,4 +1,4 @@
-//! What each release stored opens whole. `compat/record-COMMIT` wrote each archive with that release.
+//! What each release stored opens whole. Each archive in `compat/` was written by the release that it names.
 
 mod common;
 mod digests;

@@ -1,4 +1,4 @@
-//! What `compat/recording.sh` stores with 0.2.0 and later reads as it did in that release,
+//! What every archive of 0.2.0 and later has reads as it did in that release,
 //! and its unfinished work goes on as it did there.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! The policies that `compat/recording-mid-life.sh` stores with 0.5.0 and later: running, kept and cancelled rollouts, early
+//! The policies in the archives of 0.5.0 and later: running, kept and cancelled rollouts, early
 //! disables, and waiting changes. Each subject must get the variant that the release served after the same commands.
 
 use std::collections::BTreeMap;

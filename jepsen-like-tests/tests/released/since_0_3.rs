@@ -1,4 +1,4 @@
-//! What `compat/recording-0.3.sh` stores with 0.3.0 and later.
+//! What the archives of 0.3.0 and later add.
 //!
 //! Beside the transcripts, the tests state those facts themselves, so that a recording that lacks one fails.
 

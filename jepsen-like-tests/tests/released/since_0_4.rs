@@ -1,4 +1,4 @@
-//! What `compat/recording-0.4.sh` stores with 0.4.0 and later: feature levels 11 and 12, and a relay's directory.
+//! What the archives of 0.4.0 and later add: feature levels 11 and 12, and a relay's directory.
 //!
 //! The transcripts `objects` and `events`, which the common tests replay, also have its kill switches, pauses and erasures.
 

@@ -1,4 +1,4 @@
-//! What `compat/recording-0.5.sh` stores with 0.5.0 and later: feature level 13.
+//! What the archives of 0.5.0 and later add: feature level 13.
 
 use super::common::open;
 use super::since_0_3::{PLACES, find};

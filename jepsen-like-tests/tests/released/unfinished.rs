@@ -1,4 +1,4 @@
-//! What `compat/recording-unfinished.sh` stores with 0.6.0 and later: a guarded rollout in mid-step, and an exported
+//! The unfinished work in the archives of 0.6.0 and later: a guarded rollout in mid-step, and an exported
 //! directory whose objects were then edited in the files and in the cluster.
 
 use std::process::Command;
