@@ -1,6 +1,7 @@
 //! Every open rollout of the archives advances, finishes and cancels with the subjects that 0.7.0 gave its variant.
 //!
-//! `compat/rollouts.tar.gz` has those subjects, from these tests with a node of 0.7.0.
+//! `compat/rollouts.tar.gz` has those subjects, from these tests with `PENNON_BIN` of 0.7.0 and the
+//! folder `PENNON_RECORD_ROLLOUTS`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,6 +25,8 @@ struct Rollout {
     /// The number of the step to 100%.
     last_step: u64,
     interval: Duration,
+    has_query_guard: bool,
+    has_canary: bool,
 }
 
 impl Rollout {
@@ -63,14 +66,14 @@ async fn open_rollouts(released: &Released) -> Vec<Rollout> {
         if !plan.is_object() || !matches!(state, "active" | "paused" | "suspended") {
             continue;
         }
-        let percentages = plan["steps"].as_array().unwrap().len() as u64;
-        let canary_steps = u64::from(!plan["canary"].is_null());
         rollouts.push(Rollout {
             key: item["key"].as_str().unwrap().into(),
             flag: change["writes"][0]["key"].as_str().unwrap().into(),
             variant: plan["variant"].clone(),
-            last_step: percentages + canary_steps,
+            last_step: plan["steps"].as_array().unwrap().len() as u64,
             interval: Duration::from_secs(plan["every_seconds"].as_u64().unwrap()),
+            has_query_guard: plan.to_string().contains(r#""query":"#),
+            has_canary: !plan["canary"].is_null(),
         });
     }
     assert!(!rollouts.is_empty());
@@ -107,7 +110,9 @@ async fn advance(released: &Released, rollout: &Rollout, step: u64) {
     if change["state"] == "suspended" {
         post(released, format!("{flag}:enable")).await;
     }
-    if change["state"] != "active" {
+    // A paused rollout stays so, because one with a short interval would take steps by itself.
+    let stays_paused = change["state"] == "paused" && step > 0;
+    if change["state"] != "active" && !stays_paused {
         post(released, format!("{}:resume", rollout.path())).await;
     }
     match step {
@@ -140,6 +145,23 @@ async fn advance_and_finish(released: &mut Released) -> Stages {
         note(released, &mut stages, reached).await;
     }
 
+    for rollout in &rollouts {
+        let change = rollout.change(released).await;
+        if change["state"] == "paused" {
+            post(released, format!("{}:resume", rollout.path())).await;
+        }
+        // Without Prometheus, a query guard is blind, and would hold the last step for good.
+        if rollout.has_query_guard && change["state"] != "applied" {
+            released.run(&format!(
+                "rollout cancel {} --env compat --keep",
+                rollout.flag
+            ));
+        }
+        // The hosts of a canary are gone, so it would hold the last step too.
+        if rollout.has_canary && rollout.change(released).await["state"] != "applied" {
+            released.run(&format!("rollout advance {} --env compat", rollout.flag));
+        }
+    }
     // Guards watch the last step for one more interval.
     rollouts.sort_by_key(|rollout| rollout.interval);
     for rollout in &rollouts {
