@@ -125,7 +125,7 @@ func TestABlockedFlagIsReportedAndNotAcknowledged(t *testing.T) {
 	}
 	expect(t, []string{string(receipt.body), receipt.Header.Get("Pennon-Needs-Upgrade")}, []string{`{"client":"a b\u0026c","version":1}`, "2"})
 	expect(t, []any{c.Details("f", ada).Detail, c.Status().NeedsUpgrade}, []any{"NEEDS_UPGRADE", []string{"f"}})
-	expect(t, log.count("upgrade the nodes"), 1)
+	expect(t, log.count("upgrade this client"), 1)
 
 	close(stream.done)
 	stream = node.next("stream")

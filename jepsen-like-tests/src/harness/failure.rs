@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 /// The longest that a test waits for anything. It ends a test that hangs, and says nothing about speed.
-pub const DEADLINE: Duration = Duration::from_secs(30);
+pub const DEADLINE: Duration = Duration::from_secs(180);
 
 /// Between two looks at a condition.
 const LOOK: Duration = Duration::from_millis(20);

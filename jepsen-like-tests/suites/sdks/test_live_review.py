@@ -259,7 +259,10 @@ def test_a_client_that_turned_reviews_off_is_not_covered(cluster, connect):
     with reviewing(cluster, MISTYPED, others) as review:
         assert client.is_enabled("f", *ADA)
         synchronize(review, others, "end")
-        until(lambda: review.not_covered("f"), {"private": "turned off or unsupported in the client"})
+        until(
+            lambda: review.not_covered("f"),
+            {"private": "turned off or unsupported in the client"},
+        )
 
 
 def test_a_kill_switch_reaches_every_reader_during_a_review(fleet):

@@ -122,7 +122,10 @@ pub(super) async fn its_data_directory_recovers_a_cluster_with_its_events(commit
     let mut released = unpack(commit);
     released.run("recover --survivor data --data recovered");
     released.serve("recovered").await;
-    assert_whole(&released).await;
+    released.replay("objects").await;
+    released.replay_events_after_recovery().await;
+    released.replay("assignments").await;
+    released.assert_self_check_passes().await;
 }
 
 pub(super) async fn its_backup_compiles_to_the_same_states_and_recovers_a_cluster(

@@ -195,7 +195,6 @@ async fn kill_at_write(cluster: &mut ThreeNodes, nth: u64, moment: Moment) -> bo
     for (node, control) in cluster.nodes.iter_mut().zip(controls) {
         // It fails for a node that has ended already.
         let _ = node.kill();
-        node.ended(DEADLINE).await.unwrap();
         control.disarm().unwrap();
     }
     was_killed

@@ -47,7 +47,24 @@ impl Released {
 
     /// Repeats each GET until it matches, because the leader applies steps in the background.
     pub(super) async fn replay(&self, name: &str) {
-        for (index, exchange) in self.transcript(name).iter().enumerate() {
+        self.replay_exchanges(name, &self.transcript(name)).await;
+    }
+
+    /// After a recovery, a running experiment has the same figures, but is marked as incomplete.
+    pub(super) async fn replay_events_after_recovery(&self) {
+        let mut exchanges = self.transcript("events");
+        for exchange in &mut exchanges {
+            if let Some(results) = exchange.response.as_object_mut()
+                && exchange.path.ends_with("/results")
+            {
+                results.retain(|name, _| name == "variants");
+            }
+        }
+        self.replay_exchanges("events", &exchanges).await;
+    }
+
+    async fn replay_exchanges(&self, name: &str, exchanges: &[Exchange]) {
+        for (index, exchange) in exchanges.iter().enumerate() {
             let outcome = match exchange.method.as_str() {
                 "GET" => until("the recorded response", DEADLINE, || self.repeat(exchange))
                     .await

@@ -50,9 +50,11 @@ async fn its_previews_are_listed_and_its_hidden_flags_stay_hidden() {
         assert_eq!(preview["value"]["preview"], true, "{preview}");
 
         let path = format!("/v1/environments/compat/evaluate/hidden-{place}");
-        for (token, expected) in [("tokens/server", 200), ("tokens/browser", 404)] {
+        for (token, is_hidden) in [("tokens/server", false), ("tokens/browser", true)] {
             let answer = released.send(token, Call::post(&path, &subject)).await;
-            assert_eq!(answer.status, expected, "{token}: {}", answer.shown());
+            assert_eq!(answer.status, 200, "{token}: {}", answer.shown());
+            let is_missing = answer.json()["reason"] == "FLAG_NOT_FOUND";
+            assert_eq!(is_missing, is_hidden, "{token}: {}", answer.shown());
         }
     }
 }

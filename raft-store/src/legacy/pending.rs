@@ -3,8 +3,6 @@
 //! They finish as they began. Converting one would change its version, and so fail preconditions and send webhooks. It
 //! could also move subjects: a guarded rollout in a layer hashes twice, which no plain split reproduces.
 
-use crate::model::values::{Canary, Metric, PendingChange, PendingEffect};
-
 /// Which steps a rollout writes. Each generation includes the changes of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Generation {
@@ -55,28 +53,21 @@ pub(crate) fn has_unknown_suspension(is_suspended: bool, has_shown_effect: bool)
     is_suspended && !has_shown_effect
 }
 
-/// Whether the effect that a change without an approval stores may be out of date. Releases before 0.4.0 did not update
-/// it, and did not record what the policy uses.
-pub(crate) fn may_be_outdated(effect: &PendingEffect) -> bool {
-    effect.uses.is_none()
+/// Whether the effect that a change stores may be out of date. Releases before 0.4.0 updated it only for an approval, and
+/// did not record what the policy uses.
+pub(crate) fn may_be_outdated(is_bound_by_approval: bool, records_uses: bool) -> bool {
+    !is_bound_by_approval && !records_uses
 }
 
-/// Whether a rollout reads the stored metric of this key. One from below level 8 has no copy of its metric.
-pub(crate) fn reads_stored_metric(change: &PendingChange, key: &str) -> bool {
-    let guard = change
-        .rollout
-        .as_ref()
-        .and_then(|ramp| ramp.metric.as_deref());
-    change.definitions.is_empty() && guard == Some(key)
+/// Whether a rollout reads the stored metric of its guard. One from below level 8 has no copy of it.
+pub(crate) fn reads_stored_metric(is_guard: bool, has_copies: bool) -> bool {
+    is_guard && !has_copies
 }
 
-/// The definition by which such a rollout judges. Below level 8, every guard counted the events of browsers.
-pub fn guard_definition(mut stored: Metric) -> Metric {
-    stored.browser_events = true;
-    stored
-}
+/// Whether such a rollout counts the events of browsers. Below level 8, every guard did.
+pub const GUARD_COUNTS_BROWSER_EVENTS: bool = true;
 
 /// Whether a canary's hosts were chosen below level 14, which did not record the services that they test.
-pub fn has_unrecorded_services(canary: &Canary) -> bool {
-    canary.attempts > 0 && canary.tested.is_none()
+pub fn has_unrecorded_services(has_chosen: bool, records_services: bool) -> bool {
+    has_chosen && !records_services
 }

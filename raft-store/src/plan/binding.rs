@@ -184,7 +184,8 @@ pub(super) fn bound_effect<'a>(
     write: &'a PendingWrite,
 ) -> Option<&'a PendingEffect> {
     let shown = write.shown.as_ref();
-    shown.filter(|shown| is_bound_by_approval(change) || !legacy::pending::may_be_outdated(shown))
+    let is_bound = is_bound_by_approval(change);
+    shown.filter(|shown| !legacy::pending::may_be_outdated(is_bound, shown.uses.is_some()))
 }
 
 /// Skipping a million keys is much faster than reading them.

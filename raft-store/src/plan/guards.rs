@@ -40,7 +40,11 @@ fn reads(change: &PendingChange, object: &ObjectId) -> bool {
         return false;
     }
     match object.kind() {
-        Kind::Metric => legacy::pending::reads_stored_metric(change, object.key()),
+        Kind::Metric => {
+            let ramp = change.rollout.as_ref();
+            let is_guard = ramp.is_some_and(|ramp| ramp.metric.as_deref() == Some(object.key()));
+            legacy::pending::reads_stored_metric(is_guard, !change.definitions.is_empty())
+        }
         _ => {
             [false, true]
                 .into_iter()

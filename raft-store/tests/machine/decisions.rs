@@ -8,6 +8,9 @@ use pennon_raft_store::command::{
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, Entry, Since};
 use pennon_raft_store::plan::{DraftBatch, Planned, RequestedWrite};
+use rand::SeedableRng;
+use rand::distr::{Alphanumeric, SampleString};
+use rand::rngs::StdRng;
 
 use crate::support::*;
 
@@ -403,8 +406,9 @@ fn a_name_given_twice_is_refused_and_not_quietly_dropped() {
 #[ignore = "slow"]
 fn a_change_set_that_no_entry_could_hold_is_refused_and_two_large_ones_wait_for_each_other() {
     let mut cluster = Cluster::with_flag();
+    // Random text, because an entry compresses large values.
+    let value = Alphanumeric.sample_string(&mut StdRng::seed_from_u64(1), 60 << 10);
     let wide = |name: &str, bytes: usize| {
-        let value = "x".repeat(60 << 10);
         let variants: Vec<String> = (0..bytes >> 16)
             .map(|n| format!(r#""v{n}":"{value}""#))
             .collect();
@@ -421,8 +425,12 @@ fn a_change_set_that_no_entry_could_hold_is_refused_and_two_large_ones_wait_for_
             .map(|n| wide(&format!("{name}{n}"), 4 << 20))
             .collect::<Vec<_>>()
     };
-    let all: Vec<RequestedWrite> = half("a").into_iter().chain(half("b")).collect();
-    assert!(matches!(cluster.refused(all), Refusal::Quota { .. }));
+    let all: Vec<RequestedWrite> = ["a", "b", "c", "d"].into_iter().flat_map(half).collect();
+    let refusal = cluster.refused(all);
+    assert!(
+        matches!(&refusal, Refusal::Quota { what, .. } if what.contains("in one change set")),
+        "{refusal:?}"
+    );
     let first = cluster.batch(&[request(half("a")), request(half("b"))]);
     assert_eq!(first.len(), 1, "the second goes into the next entry");
 }

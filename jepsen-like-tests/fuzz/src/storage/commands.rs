@@ -12,10 +12,15 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::codec::{self, HEADER_LEN};
-use pennon_raft_store::command::{Batch, Change, ClusterId, Command, CompiledChange, Expected, Item, ObjectId, Origin, Outcome, Refusal, RequestId, Verdict, Write};
+use pennon_raft_store::command::{
+    Batch, Change, ClusterId, Command, CompiledChange, Expected, Item, ObjectId, Origin, Outcome,
+    Refusal, RequestId, Verdict, Write,
+};
 use pennon_raft_store::log::LogId;
-use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, MachineHead, Since, SnapshotRecord};
-use pennon_raft_store::plan::{Operation, RequestedWrite, Request, DraftBatch, Planned};
+use pennon_raft_store::machine::{
+    Answer, COMMAND_FORMAT, Entry, Machine, MachineHead, Since, SnapshotRecord,
+};
+use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 
 use crate::targets::{DECODING, Seen, USING_PATTERNS, snapshots};
 
@@ -173,7 +178,7 @@ pub(crate) fn origin(key: Option<&str>) -> Origin {
             fingerprint: 7,
         }),
         reason: key.map(|_| "why".into()),
- ..Origin::default()
+        ..Origin::default()
     }
 }
 
@@ -189,7 +194,8 @@ pub(crate) fn written(
     let mut draft = DraftBatch::on(machine);
     let mut items = Vec::new();
     for (writes, key) in sets {
-        let request = Request { overrides_approval: false,
+        let request = Request {
+            overrides_approval: false,
             onto: None,
             writes,
             origin: origin(key),

@@ -7,9 +7,12 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{Command, Kind, ObjectId, Verdict};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Request, DraftBatch, Planned};
+use pennon_raft_store::plan::{DraftBatch, Planned, Request};
 use pennon_raft_store::tail::{Field, Tail};
-use pennon_raft_store::values::{AlertRecord, AppliedFile, Erasure, ExperimentConfig, KillSwitch, PauseRecord, PendingChange, Predecessor, StoredValue, Watermark};
+use pennon_raft_store::values::{
+    AlertRecord, AppliedFile, Erasure, ExperimentConfig, KillSwitch, PauseRecord, PendingChange,
+    Predecessor, StoredValue, Watermark,
+};
 use serde::Serialize;
 
 use super::commands::{self, next_id, origin, put};
@@ -108,7 +111,8 @@ pub(crate) fn value_schema(bytes: &[u8], seen: &mut Seen) {
         machine.apply(next_id(&machine), Entry::Command(&raise));
         machine
     });
-    let request = Request { overrides_approval: false,
+    let request = Request {
+        overrides_approval: false,
         onto: None,
         writes: vec![put(ObjectId::flag("g"), &String::from_utf8_lossy(bytes))],
         origin: origin(None),

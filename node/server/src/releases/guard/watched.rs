@@ -10,7 +10,7 @@ use pennon_editing::stored::document;
 use pennon_editing::time::in_words;
 use pennon_evaluator::document::Flag;
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::legacy::pending::guard_definition;
+use pennon_raft_store::legacy::pending::GUARD_COUNTS_BROWSER_EVENTS;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
     ExperimentConfig, ExperimentDesign, ExperimentPhase, Metric, MetricKind, PendingChange,
@@ -90,7 +90,11 @@ impl<'a> Watched<'a> {
 
     /// The rollout's own copy of a metric, or else the stored one.
     fn definition(&self, key: &str) -> Option<Metric> {
-        let stored = || pennon_editing::stored::metric(self.view, key).map(guard_definition);
+        let stored = || {
+            let mut metric = pennon_editing::stored::metric(self.view, key)?;
+            metric.browser_events = GUARD_COUNTS_BROWSER_EVENTS;
+            Some(metric)
+        };
         let mut metric = self.change.definitions.get(key).cloned().or_else(stored)?;
         // The rollout keeps its copy, but a later answer to what the zeros mean applies.
         if let Some(now) = stored().filter(|_| metric.may_miscount_zeros()) {

@@ -241,7 +241,8 @@ impl Situation<'_> {
 
     /// Whether the hosts stay as they were chosen, because nothing says which services they test.
     fn keeps_choice(&self) -> bool {
-        legacy::pending::has_unrecorded_services(self.canary)
+        let has_chosen = self.canary.attempts > 0;
+        legacy::pending::has_unrecorded_services(has_chosen, self.canary.tested.is_some())
     }
 
     /// Says what to wait for, if that lets the canary test more services than `covered`.
