@@ -177,6 +177,8 @@ impl<'a> Delimited<'a> {
                 head.push_back((lines.number, line));
             }
         }
+        // Windows PowerShell's Export-Csv begins with the type of the objects.
+        head.pop_front_if(|(_, line)| line.starts_with("#TYPE "));
         let declared = head.pop_front_if(|(_, line)| line.starts_with("sep="));
         let declared = declared.and_then(|(_, line)| delimiter(&line, b"|\t;,"));
         // A quoted cell of a CSV file can hold a drawn table.
@@ -260,6 +262,12 @@ impl<'a> Delimited<'a> {
         let is_total = self.has_several_columns() && TOTALS.contains(&first.trim_end_matches(':'));
         if is_total || is_row_count(&first) {
             self.ahead = self.read()?;
+            let is_timing =
+                |(_, next): &mut (u64, StringRecord)| next.as_slice().starts_with("Time: ");
+            // With \timing, psql prints the duration after the row count.
+            if self.ahead.take_if(is_timing).is_some() {
+                self.ahead = self.read()?;
+            }
             if self.ahead.is_none() {
                 self.skipped
                     .push(describe(line, &Vec::from_iter(&record).join(" ")));
@@ -318,11 +326,11 @@ fn first_value(record: &StringRecord) -> String {
     normalized(first.unwrap_or_default())
 }
 
-/// Whether a normalized cell is psql's `(2 rows)` or MySQL's `2 rows in set (0.00 sec)`.
+/// Whether a normalized cell is psql's `(2 rows)`, sqlcmd's `(2 rows affected)` or MySQL's `2 rows in set (0.00 sec)`.
 fn is_row_count(cell: &str) -> bool {
     let words: Vec<&str> = cell.split('_').collect();
     let count = match words[..] {
-        [count, "row)" | "rows)"] => count.strip_prefix('('),
+        [count, "row)" | "rows)"] | [count, "row" | "rows", "affected)"] => count.strip_prefix('('),
         [count, "row" | "rows", "in", "set" | "set,", ..] => Some(count),
         _ => None,
     };
