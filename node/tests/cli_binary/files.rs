@@ -433,15 +433,17 @@ fn a_file_that_adopts_a_manual_change_writes_no_object_and_can_take_it_back() {
 }
 
 #[test]
-fn a_viewer_compares_more_files_than_one_of_its_requests_takes() {
+fn a_viewer_compares_large_files() {
     let here = Repository::new();
     for key in ["a-manual", "z-manual"] {
         here.node.run(&format!("flag create {key}")).exits(0);
     }
-    let large = serde_json::json!({"type": "string", "variants": {"a": "x".repeat(30_000)}, "off_variant": "a"});
+    let mut variants = serde_json::Map::new();
     for n in 0..40 {
-        here.write(&format!("flags/large-{n}.json"), &large.to_string());
+        variants.insert(format!("v{n}"), "x".repeat(30_000).into());
     }
+    let large = serde_json::json!({"type": "string", "variants": variants, "off_variant": "v0"});
+    here.write("flags/large.json", &large.to_string());
     let admin = here.node.run("token create --kind admin").exits(0).out;
     let create = format!(
         "token create --role viewer --env * --token {}",
@@ -450,5 +452,18 @@ fn a_viewer_compares_more_files_than_one_of_its_requests_takes() {
     let viewer = here.node.run(&create).exits(0).out;
     here.run(&format!("diff --prune --token {}", viewer.trim()))
         .exits(7)
-        .prints("40 to create, 0 to change, 2 to delete; 3 unchanged");
+        .prints("1 to create, 0 to change, 2 to delete; 3 unchanged");
+}
+
+#[test]
+fn a_comparison_names_the_file_that_the_token_cannot_read() {
+    let here = Repository::new();
+    here.node.run("env create other").exits(0);
+    let admin = here.node.run("token create --kind admin").exits(0).out;
+    let create = format!("token create --env other --token {}", admin.trim());
+    let writer = here.node.run(&create).exits(0).out;
+    here.run(&format!("diff --token {}", writer.trim()))
+        .exits(6)
+        .complains("this token cannot read the")
+        .complains("leave its file out");
 }

@@ -73,6 +73,10 @@ pub enum EditError {
     Forbidden(ObjectId),
     #[error("copying needs read access to the {0}")]
     Unreadable(ObjectId),
+    #[error(
+        "this token cannot read the {0}; leave its file out, or use a token for that environment"
+    )]
+    HiddenFile(ObjectId),
     #[error("{0} {1}; nothing was changed")]
     Conflict(ObjectId, &'static str),
     #[error("the leader would refuse it")]

@@ -21,8 +21,6 @@ use crate::remote::documents::id_of;
 
 /// An object that is edited between two requests is wanted in the next.
 const REQUESTS_MAX: usize = 5;
-/// A node refuses a larger request from a viewer.
-const VIEWER_BYTES_MAX: usize = 1 << 20;
 
 /// What the writes of a plan do to manual changes.
 #[derive(Clone, Copy)]
@@ -148,7 +146,7 @@ impl<'a> Merge<'a> {
             match self.send(&request).await {
                 Ok(Some(planned)) => return Ok(Merged::Planned(planned.into())),
                 Ok(None) => {}
-                Err(failure) if is_refused_for_size(&failure, &request) => {
+                Err(failure) if failure.is(Code::TooLarge) => {
                     return self.halves(keys).map(Merged::Split).ok_or(failure);
                 }
                 Err(failure) => return Err(failure),
@@ -222,13 +220,6 @@ impl<'a> Merge<'a> {
         }
         request
     }
-}
-
-fn is_refused_for_size(failure: &Failure, request: &SyncRequest) -> bool {
-    if failure.exit() == Exit::Denied {
-        return serde_json::to_vec(request).is_ok_and(|body| body.len() > VIEWER_BYTES_MAX);
-    }
-    failure.is(Code::TooLarge)
 }
 
 fn kept_changing() -> Failure {

@@ -186,7 +186,7 @@ impl Planner<'_> {
             let object = object_of(&file.object)?;
             // `apply --project` may have such a file outside its project, so it checks after selecting.
             if self.directory.is_some() && !self.caller.may_see(&object) {
-                return Err(EditError::Forbidden(object)); // I12
+                return Err(EditError::HiddenFile(object)); // I12
             }
             let stored = self.visible(&object);
             let text = match (&file.value, stored) {

@@ -62,10 +62,9 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
             described(&caller)
         )));
     }
-    // Only writes and their previews take a large body.
+    // Only writes and reviews take a large body, and a viewer may only ask for a review.
     let is_for_editors = call.route.body.is_some_and(|body| body.max > USUAL_LEN_MAX)
-        && !is_small_review(call)
-        && permission != Permission::Relay;
+        && !matches!(permission, Permission::Read | Permission::Relay);
     match allows(&caller, call.route, named_environment(call)) {
         true if is_for_editors
             && caller.best_role(None) < Some(TokenRole::Editor)
@@ -81,16 +80,6 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         true => Ok(caller),
         false => Err(refused(call, &caller)),
     }
-}
-
-/// A viewer may have a change set reviewed, within the usual size.
-fn is_small_review(call: &Call) -> bool {
-    let len = call
-        .header("Content-Length")
-        .ok()
-        .flatten()
-        .and_then(|text| text.parse::<usize>().ok());
-    call.route.permission == Permission::Read && len.is_some_and(|len| len <= USUAL_LEN_MAX)
 }
 
 /// Says that somebody who was let in no longer would be.

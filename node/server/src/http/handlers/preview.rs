@@ -291,7 +291,9 @@ fn problem(editor: &Editor, error: &EditError) -> Problem {
     match error {
         EditError::Missing(object) => Problem::missing(object),
         EditError::Forbidden(object) => access::refused_write(&editor.caller, 0, object),
-        EditError::Unreadable(_) => Problem::forbidden(error.to_string()),
+        EditError::Unreadable(_) | EditError::HiddenFile(_) => {
+            Problem::forbidden(error.to_string())
+        }
         EditError::Refused(refusal) => Problem::refusal(refusal, false),
         EditError::Conflict(object, _) => {
             let found = editor.view.object(object);

@@ -63,8 +63,7 @@ pub(super) const ROUTES: &[Route] = &[
         errors: WRITE_ERRORS,
         ..derived(
             ops::ReviewChanges::SPEC,
-            "Validate a change set of any size, and say whether the caller may make it. \
-             A viewer may send 1 MiB.",
+            "Validate a change set of any size, and say whether the caller may make it.",
             |call| Box::pin(changes::review(call)),
         )
         .body_max(64 * MIB)
@@ -75,8 +74,7 @@ pub(super) const ROUTES: &[Route] = &[
         errors: WRITE_ERRORS,
         ..derived(
             ops::PlanSync::SPEC,
-            "Merge a directory of files with the cluster, and return the change set. \
-             A viewer may send 1 MiB.",
+            "Merge a directory of files with the cluster, and return the change set.",
             |call| Box::pin(crate::http::handlers::sync::plan(call)),
         )
         .body_max(64 * MIB)

@@ -106,7 +106,7 @@ impl Planner<'_> {
             self.select(project);
         }
         if let Some(hidden) = self.files.keys().find(|one| !self.caller.may_see(one)) {
-            return Err(EditError::Forbidden(hidden.clone())); // I12
+            return Err(EditError::HiddenFile(hidden.clone())); // I12
         }
         self.forget_what_stays(shared);
         for (object, file) in &self.files {
