@@ -70,7 +70,8 @@ pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<W
     for breakdown in results.breakdowns.iter().flatten() {
         if breakdown.groups.iter().all(|group| group.value.is_none()) {
             warnings.push(Code::MissingAttribute.warning(format!(
-                "no exposure has the attribute {}; subjects must have it, and custom clients must send it",
+                "no exposure has the attribute {}; subjects must have it, \
+                 and custom clients must send it",
                 breakdown.attribute
             )));
         }

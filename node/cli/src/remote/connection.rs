@@ -16,6 +16,7 @@ use pennon_editing::caller::Caller;
 use pennon_client::TcpConnector;
 use pennon_client::admin::{Admin, RenewedToken, Response};
 use pennon_client::api::{List, Object, ObjectName, Operation, ops};
+use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -167,8 +168,35 @@ impl CliContext {
         operation: O,
     ) -> Result<Response<O::Response>, Failure> {
         let began = Instant::now();
-        let response = self.admin.call(operation).await;
-        response.map_err(|error| Failure::of_question(error, began.elapsed() >= self.timeout))
+        let error = match self.admin.call(operation).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        let failure = Failure::of_question(error, began.elapsed() >= self.timeout);
+        if failure.is(Code::Validation)
+            && let Some(hint) = self.other_release().await
+        {
+            return Err(failure.hint(hint));
+        }
+        Err(failure)
+    }
+
+    /// Names a member of another release, because an older one finds a newer CLI's request invalid.
+    async fn other_release(&self) -> Option<String> {
+        const OWN: &str = env!("CARGO_PKG_VERSION");
+        // The hint is optional, so a failure here must not replace the first one.
+        let cluster = self.admin.cluster().await.ok()?;
+        for member in &cluster.members {
+            if let Some(release) = &member.release
+                && release != OWN
+            {
+                let name = &member.name;
+                return Some(format!(
+                    "{name} runs release {release}, and this CLI is {OWN}. Use the CLI of the oldest node."
+                ));
+            }
+        }
+        None
     }
 
     pub async fn get(&self, object: &ObjectName) -> Result<Object, Failure> {

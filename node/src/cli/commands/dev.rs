@@ -250,7 +250,8 @@ fn configure(
 ) -> Result<(Vec<Extensions>, LogFormat), Failure> {
     if additional.oidc_file.take().is_some() {
         terminal.note(
-            "warning: pennon dev ignores --oidc-file: sign-in needs pennon serve --admin-token-file FILE",
+            "warning: pennon dev ignores --oidc-file: \
+             sign-in needs pennon serve --admin-token-file FILE",
         );
     }
     let (first, log_format) = serve::configure(additional.clone())?;
