@@ -177,7 +177,9 @@ async fn kill_at_write(cluster: &mut ThreeNodes, nth: u64, moment: Moment) -> bo
     for (at, node) in cluster.nodes.iter_mut().enumerate() {
         let data = cluster.released.path(&format!("n{}", at + 1));
         let control = Control::new(&library, &data, false).unwrap();
-        control.kill_at(Calls::Write, nth, moment, ".seg").unwrap();
+        // Not the next segment, which a node fills with zeros in hundreds of writes.
+        let active = "0000000000000001.seg";
+        control.kill_at(Calls::Write, nth, moment, active).unwrap();
         // This replaces the recorded clock, on which the data of 0.1.0 does not depend.
         for (name, value) in control.environment() {
             node.set_variable(name, Some(value.display().to_string()));
@@ -206,6 +208,7 @@ async fn kill_at_write(cluster: &mut ThreeNodes, nth: u64, moment: Moment) -> bo
 async fn a_kill_during_the_raise_loses_nothing() {
     for moment in [Moment::Half, Moment::After] {
         for nth in 1.. {
+            assert!(nth < 40, "the raise needs only a few writes");
             let mut cluster = ThreeNodes::unpack(OF_0_1);
             let was_killed = kill_at_write(&mut cluster, nth, moment).await;
             cluster.start(&ALL).await;

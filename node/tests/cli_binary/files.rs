@@ -460,7 +460,10 @@ fn a_comparison_names_the_file_that_the_token_cannot_read() {
     let here = Repository::new();
     here.node.run("env create other").exits(0);
     let admin = here.node.run("token create --kind admin").exits(0).out;
-    let create = format!("token create --env other --token {}", admin.trim());
+    let create = format!(
+        "token create --kind writer --env other --token {}",
+        admin.trim()
+    );
     let writer = here.node.run(&create).exits(0).out;
     here.run(&format!("diff --token {}", writer.trim()))
         .exits(6)
