@@ -125,5 +125,7 @@ def test_the_providers_work_with_the_oldest_supported_sdks(tmp_path: Path) -> No
           console.log(await sdk.getBooleanValue('a', false), web.getClient().getBooleanValue('a', false), flags.outcomes.length);
           await server.close();
           await web.close();
+          // The web provider keeps trying to send its read counts.
+          process.exit();
         });""")
     assert run("node", "app.cjs", cwd=tmp_path, timeout=120).stdout == "true true 1\n"

@@ -102,8 +102,11 @@ class UploadsTest {
 
   @Test
   void onlyAnExposureFromTheFutureIsSentAgain() {
-    expose("org-7");
-    expose("org-8");
+    long unixMillis = 1_800_000_000_000L;
+    for (String unit : List.of("org-7", "org-8")) {
+      Exposure exposure = new Exposure("f", "ada", "on", 1, null, unit, Map.of());
+      uploads.add(new Recorder.Queued(exposure, unixMillis, 0), 0);
+    }
     uploads.next(SECOND);
     Map<String, Object> amendable =
         Map.of("id", "id-1", "outcome", "rejected", "code", "future-time", "detail", "any");
