@@ -312,6 +312,7 @@ mod tests {
             "{\"userId\":\"007\",\"plan\":1}\n{\"userId\":\"auth0|b\"}\n",
             "{\n  \"id\": \"007\"\n}\n{\n  \"id\": \"auth0|b\"\n}\n",
             "uid\n007\nauth0|b",
+            "```csv\nuid\n007\nauth0|b\n```\n",
             "\n\"\"\nuid\n007\nauth0|b",
             "mysql> select id from t;\n+--+\n| id |\n+--+\n| 007 |\n| auth0|b |\n+--+\n2 rows in set\n",
             "db=> select id from t;\n id\n----\n 007\n auth0|b\n(2 rows)\n",

@@ -68,9 +68,12 @@ impl Read for Feed<'_> {
     }
 }
 
-/// Whether a line is a horizontal border, as psql, mysql or Markdown draws it.
+/// Whether a line is a horizontal border, as psql, mysql or Markdown draws it, or a Markdown fence.
 fn is_rule(line: &str) -> bool {
     let line = line.trim();
+    if line.starts_with("```") {
+        return true;
+    }
     line.len() >= 3
         && line.contains(['-', '=', '─'])
         && line.chars().all(|one| "-=+|: ─┌┬┐├┼┤└┴┘".contains(one))
