@@ -61,6 +61,9 @@ pub(crate) async fn there_and_back(
                 work.clients.kill_switch(cluster, NODES - 1).await?;
                 work.clients.follow(cluster, 0, work.assignments).await?;
             }
+            if settings.faults && at + 1 < NODES {
+                super::faults::inject(cluster).await?;
+            }
             work.policies.check_unchanged(cluster, at).await?;
         }
         if let Some(relay) = &mut relay {

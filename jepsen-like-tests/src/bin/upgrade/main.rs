@@ -14,11 +14,14 @@
 //!
 //! With `--relay-client`, a relay of the older release delivers every change meanwhile, and is upgraded last.
 //!
-//! Left out: faults beside the upgrade, and so many writes that there are snapshots.
+//! With `--faults`, nodes are killed and the leader is frozen whenever the releases are mixed.
+//!
+//! Left out: faults of the network and the disks, and so many writes that there are snapshots.
 
 mod approvals;
 mod assignments;
 mod events;
+mod faults;
 mod held;
 mod old_clients;
 mod policies;
@@ -85,6 +88,9 @@ struct Settings {
     /// The older nodes hold this feature level, which is below their own. The first upgraded leader must raise it
     #[arg(long, value_name = "LEVEL", requires = "take_back")]
     held_at: Option<u64>,
+    /// Kill nodes and freeze the leader whenever the releases are mixed
+    #[arg(long)]
+    faults: bool,
 }
 
 fn main() -> ExitCode {
@@ -222,6 +228,9 @@ async fn upgrade(
         let away = began.elapsed();
         let last = at + 1 == NODES;
         if !last {
+            if settings.faults {
+                faults::inject(cluster).await?;
+            }
             // First the upgraded node leads two older ones, then the last older node leads two upgraded ones.
             make_leader(cluster, if at == 0 { 0 } else { NODES - 1 }).await?;
             work(recorder, between).await?;
