@@ -117,7 +117,6 @@ codes! {
     NeedsNewerClient = "needs-newer-client",
     NegatedPrerequisite = "negated-prerequisite",
     NeverMatches = "never-matches",
-    NotHeld = "not-held",
     Note = "note",
     NothingScheduled = "nothing-scheduled",
     OffIsCallerDefault = "off-is-caller-default",

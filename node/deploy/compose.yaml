@@ -21,6 +21,8 @@ x-node: &node
 x-settings: &settings
   PENNON_AUTOPILOT: "true"
   PENNON_JOIN: n1:7500,n2:7500,n3:7500
+  # The traffic stays on this machine.
+  PENNON_PLAINTEXT: "true"
   PENNON_LISTEN: 0.0.0.0:7400
   PENNON_PEER_LISTEN: 0.0.0.0:7500
   PENNON_DATA: /var/lib/pennon/data

@@ -35,21 +35,23 @@ mod reach;
 mod rebuilt;
 mod roles;
 mod rule_shares;
+mod switches;
 mod tokens;
 mod value_schemas;
+mod visibility;
 mod watermarks;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pennon_evaluator::document::{self, Document, Flag, Policy};
+use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::{
     DEPTH_MAX, EnvironmentKey, Extended, Fault, Limits, STATE_LEN_MAX, Setting, StateKey, Version,
     check_graph, compact_json,
 };
 
-use crate::machine::{Machine, Object, UNPACKED_LEN_MAX};
+use crate::machine::{Machine, UNPACKED_LEN_MAX};
 use crate::model::command::{
     Batch, CompiledChange, Item, Kind, ObjectId, Outcome, Refusal, Verdict, Write, WriteResult,
 };
@@ -72,6 +74,7 @@ pub use self::projects::check_projects;
 pub use self::reach::unreached;
 pub use self::rebuilt::rebuilt;
 pub use self::rule_shares::RuleShare;
+pub use self::switches::restore_off_variant;
 pub use self::value_schemas::unchecked_formats;
 pub use self::{approvals::is_kill_switch, displacement::merge_edit, forecast::expected_at};
 pub use crate::model::course::ending::release_rule;
@@ -374,7 +377,9 @@ impl DraftBatch {
             }
             self.resolve(at as u32, asked, &mut decided)?;
         }
+        visibility::update(self, request.onto.is_some(), &mut decided);
         previews::update(self, &mut decided);
+        tokens::leave_deleted_environments(&self.machine, &mut decided);
         if authority.pending.is_none() && request.onto.is_none() {
             displacement::update(&self.machine, &mut decided);
         }
@@ -505,10 +510,10 @@ impl DraftBatch {
             }
             Operation::Delete => None,
             Operation::Rely => return Ok(()),
-            Operation::Enable(on) => match self.switched(object, found, *on)? {
+            Operation::Enable(on) => match switches::switched(&self.machine, object, *on)? {
                 Some(text) => {
                     decided.switched.insert(object.clone());
-                    Some(text)
+                    Some(text.into())
                 }
                 None => {
                     decided.unchanged.push(unchanged());
@@ -523,24 +528,6 @@ impl DraftBatch {
             expected: asked.expected,
         });
         Ok(())
-    }
-
-    /// The policy switched on or off; `None` when it already is.
-    fn switched(
-        &self,
-        object: &ObjectId,
-        found: Option<&Arc<Object>>,
-        on: bool,
-    ) -> Result<Option<Arc<str>>, Refusal> {
-        let text = match found {
-            Some(found) if document::is_enabled(&found.value) == Some(on) => return Ok(None),
-            Some(found) => document::with_enabled(&found.value, on),
-            None => {
-                let flag = flag_of(&self.machine, object)?;
-                Policy::serving(flag.on_variant(), on).to_json().to_string()
-            }
-        };
-        Ok(Some(text.into()))
     }
 
     /// Compiles every state that the writes can change, against the source configuration after them.
@@ -786,7 +773,7 @@ impl Decided {
         objects.filter(|object| {
             let kind = object.kind();
             self.is_action
-                || kind == Kind::Policy && !self.index.contains_key(object)
+                || matches!(kind, Kind::Policy | Kind::Token) && !self.index.contains_key(object)
                 || matches!(
                     kind,
                     Kind::Experiment

@@ -89,7 +89,7 @@ api_types! {
         at: String,
         /// The actor's reason.
         reason?: String,
-        /// Whether only an explicit enable can lift it.
+        /// Always true: every kill switch stays until someone ends it.
         held: bool,
     }
 

@@ -58,6 +58,8 @@ api_types! {
         version: Version as "schema::Version",
         /// The previous version, if the object existed.
         previous_version?: Version as "schema::Version",
+        /// The version at which the write was decided, if the object stayed as it was. It undoes a disable of a flag that was off.
+        change_version?: Version as "schema::Version",
         /// The result of waiting for `ack`.
         delivery?: super::WriteDelivery,
         /// Probable mistakes in the value.
@@ -99,8 +101,6 @@ api_types! {
         version: Version as "schema::Version",
         /// The digest of the configuration it was compared with.
         onto: String as "schema::Digest",
-        /// If it continues a restore that broke off: the version at which that began. Later kill switches stay.
-        base?: Version as "schema::Version",
         /// The number of created objects.
         created: usize,
         /// The number of changed objects.
@@ -129,6 +129,8 @@ api_types! {
         op: String [extend("enum" = ["create", "change", "delete"])],
         /// The version before the restore.
         version?: Version as "schema::Version",
+        /// The value that it gets, if that is not the backup's. A warning says why.
+        value?: Value,
     }
 
     /// The effective value of a setting.

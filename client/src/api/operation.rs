@@ -116,6 +116,21 @@ pub trait WriteOperation: Operation {
         self.header(HeaderName::from_static("pennon-from-files"), value)
     }
 
+    /// Lets the write take a flag from a service that read it within 24 hours.
+    #[must_use]
+    fn remove_in_use(mut self, is_allowed: bool) -> Self {
+        self.as_mut()
+            .set("remove_in_use", is_allowed.then_some(true));
+        self
+    }
+
+    /// Lets the write delete stored events or history.
+    #[must_use]
+    fn delete_data(mut self, is_allowed: bool) -> Self {
+        self.as_mut().set("delete_data", is_allowed.then_some(true));
+        self
+    }
+
     /// Schedules the write for an RFC 3339 time.
     #[must_use]
     fn at<'a>(mut self, time: impl Into<Option<&'a str>>) -> Self {

@@ -68,20 +68,20 @@ operations! {
         new(environment: &str, flag: &str) -> Written;
     /// Disables a flag, so that it serves its off variant.
     DisableFlag "disableFlag": Write Post "/v1/environments/{environment}/flags/{flag}:disable"
-        new(environment: &str, flag: &str) -> Written { hold: bool };
+        new(environment: &str, flag: &str) -> Written;
     /// Edits the targeting of a flag. [`TargetingEdits::new`] has an example.
     EditFlag "editFlag": Write Post "/v1/environments/{environment}/flags/{flag}:edit"
         new(environment: &str, flag: &str; edits: TargetingEdits) -> ChangesWritten;
     /// Disables several flags in one version.
     DisableFlags "disableFlags": Write Post "/v1/environments/{environment}/flags:disable"
-        new(environment: &str; flags: FlagSelection) -> ChangesWritten { hold: bool };
+        new(environment: &str; flags: FlagSelection) -> ChangesWritten;
     /// Disables the flags that the firing alerts of a notification name.
     PostAlerts "postAlerts": Action Post "/v1/environments/{environment}/alerts"
-        new(environment: &str; notification: AlertNotification) -> AlertResults { hold: bool };
+        new(environment: &str; notification: AlertNotification) -> AlertResults;
     /// Applies a list of [`Change`]s atomically, such as [`Preview::changes`].
     PostChanges "postChanges": Write Post "/v1/changes"
         new(; changes: Value as "ChangeSet") -> ChangesWritten {
-            restore: bool, continues: bool, backup_version: Version, base: Version, agreed: &'a str
+            restore: bool, backup_version: Version, base: Version, agreed: &'a str
         };
     /// Reviews a change set of any size, also for a caller who may not make it.
     ReviewChanges "reviewChanges": Read Post "/v1/changes:review"

@@ -42,6 +42,8 @@ api_types! {
         at?: String,
         /// Whether it will be posted as a request for approval.
         request_approval?: bool,
+        /// Whether it will be posted with `remove_in_use`. Otherwise an undo turns off the flags that services read.
+        remove_in_use?: bool,
     }
 
     /// Edits of one flag's targeting.
@@ -71,7 +73,8 @@ api_types! {
     /// A policy as it was, with the kill switch that it had, but without a rollout that has been cancelled since.
     #[serde(deny_unknown_fields)]
     struct UndoToEdit {
-        /// The environment.
+        /// The environment of the policy. Without one, the flag's definition goes back.
+        #[serde(default)]
         environment: String,
         /// The flag.
         flag: String,
@@ -91,6 +94,8 @@ api_types! {
         value?: Value,
         /// Replaces concurrent changes. A policy keeps whether it is enabled, and the parts that a rollout or an experiment manages.
         overwrite?: bool,
+        /// Whether its author has chosen to turn the flag on. Only then may it end a kill switch, which the review quotes.
+        enables?: bool,
     }
 
     /// Subject keys to add to or remove from a segment. Adding creates a missing segment.
@@ -138,7 +143,7 @@ api_types! {
         preview?: bool,
     }
 
-    /// A protected environment and a hold refuse it.
+    /// A protected environment refuses it.
     #[serde(deny_unknown_fields)]
     struct DeleteEnvironmentEdit {
         /// The environment.
@@ -170,7 +175,7 @@ api_types! {
         key?: String,
         /// Only the objects in this environment.
         environment?: String,
-        /// Also lifts the kill switches that came later, except holds.
+        /// Ignored.
         force?: bool,
     }
 
@@ -195,7 +200,7 @@ api_types! {
     struct Preview {
         /// The conditional change set to post to `/v1/changes`. Empty if nothing would change, and after `dry_run=true`.
         changes: Vec<Value>,
-        /// The `base` to post it with, so that it lifts no later kill switch.
+        /// The `base` to post it with, so that it may end the kill switches that it names, and no later one.
         base?: u64,
         /// Of `undo_since`: the keys of the rollouts to cancel before the change set is posted.
         cancels?: Vec<String>,
@@ -209,6 +214,8 @@ api_types! {
         allowed?: bool,
         /// Whether it needs an approval or an override.
         needs_approval?: bool,
+        /// Why the write is refused unless it has `remove_in_use` (`flag-in-use`) or `delete_data` (`deletes-events`, `deletes-history`).
+        losses?: Vec<Warning> as "Vec<schema::Warning>",
         /// What would happen to a pending change, a webhook's queue or a member of the cluster.
         summary?: String,
         /// One per change or cancellation. A kill switch that comes back has a note instead.

@@ -22,6 +22,10 @@ api_types! {
         files: Vec<SyncFile>,
         /// Whether to delete the objects that it owns and has no file for. `-` owns all objects in `folders`.
         prune?: bool,
+        /// Whether the writes will be posted with `remove_in_use`. Otherwise the files that need it are left.
+        remove_in_use?: bool,
+        /// The same for `delete_data`.
+        delete_data?: bool,
         /// Limits the merge to the flags, policies and segments of this project.
         project?: String,
         /// Only for `-`: whether the writes keep manual changes and leave out the edits that conflict, or have the files' values. Default: `keep`.
@@ -70,6 +74,8 @@ api_types! {
         unowned?: Vec<ObjectName>,
         /// With `project`: the objects that belong to it.
         selected?: Vec<ObjectName>,
+        /// Why files are left for a later run: they would take a flag from a service, or delete stored data.
+        left?: Vec<Warning> as "Vec<schema::Warning>",
         /// What else to know about the plan.
         notes: Vec<String>,
     }

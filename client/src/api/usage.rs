@@ -83,6 +83,8 @@ api_types! {
         flag: String,
         /// Whether there is such a flag.
         exists: bool,
+        /// True if pages asked for it, and it is hidden from browsers.
+        is_hidden?: bool,
         /// The most similar key, if there is no such flag.
         nearest?: String,
         /// Who made it, and how often.

@@ -68,9 +68,9 @@ api_types! {
         preview?: bool,
         /// Whether changes to what it serves need another person's approval.
         require_approval?: bool,
-        /// Whether every disable is a hold, which only an explicit enable lifts.
+        /// Ignored.
         hold_disables?: bool,
-        /// Whether to refuse the archive, deletion or change of type of a flag that was read here within 24 hours.
+        /// Ignored.
         protect_read_flags?: bool,
         /// Whether applications evaluate proposed changes for live reviews. The default is true.
         live_review?: bool,

@@ -270,11 +270,12 @@ impl Environment {
         });
         // Only the store reads these.
         fields.boolean_or("require_approval", false, faults);
-        fields.boolean_or("hold_disables", false, faults);
-        fields.boolean_or("protect_read_flags", false, faults);
         fields.boolean_or("always_confirm", false, faults);
         fields.boolean_or("preview", false, faults);
         fields.boolean_or("live_review", true, faults);
+        // Stored environments and files have these two. Nothing reads them, because they describe the default.
+        fields.boolean_or("hold_disables", false, faults);
+        fields.boolean_or("protect_read_flags", false, faults);
         Some(Environment {
             name: fields.string("name", faults),
             description: fields.string("description", faults).unwrap_or_default(),

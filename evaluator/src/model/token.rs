@@ -308,7 +308,7 @@ impl Token {
         self.environments == Environments::Every
     }
 
-    /// The environments that it names; none when it is about all.
+    /// The environments that it names. It names none if it [covers all](Self::covers_all), or if its own were deleted.
     pub fn environments(&self) -> &[EnvironmentKey] {
         match &self.environments {
             Environments::Every => &[],
@@ -536,7 +536,13 @@ impl Token {
             true
         });
         let like = if is_relay { TokenKind::Writer } else { kind? };
-        let environments = read_environments(like, &names, &root.key("environments"), faults);
+        // Its environments were deleted.
+        let is_emptied =
+            like != TokenKind::Admin && value["environments"] == Value::Array(Vec::new());
+        let environments = match is_emptied {
+            true => Some(Environments::These(Vec::new())),
+            false => read_environments(like, &names, &root.key("environments"), faults),
+        };
         let mut optional = |field, wanted: &str, is_valid: &dyn Fn(&str) -> bool| {
             let text = fields.string(field, faults)?;
             if !is_valid(&text) {

@@ -12,7 +12,9 @@ use std::path::Path;
 
 use pennon_client::Error;
 use pennon_client::api::{Problem, VersionConflictProblem};
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::output::terminal::{brief, shown};
@@ -303,6 +305,31 @@ impl Failure {
         Failure::of(&error, exit, unheard)
     }
 
+    /// The refusal of a write that would take a flag from a service, or delete stored data.
+    pub(crate) fn of_losses(outcome: &str, losses: &[Warning]) -> Failure {
+        let (removals, data): (Vec<_>, Vec<_>) =
+            losses.iter().partition(|one| one.is(Code::FlagInUse));
+        let cause = match removals.is_empty() {
+            true => "this would delete stored data",
+            false => "a service would lose a flag that it reads",
+        };
+        let mut failure = Failure::other(format!("{outcome}, because {cause}"));
+        failure.cause = losses.first().and_then(|first| Code::parse(&first.code));
+        for loss in losses {
+            failure = failure.hint(&loss.message);
+        }
+        if !removals.is_empty() {
+            failure = failure.hint(
+                "Remove the flag from the code, and wait for 24 hours without a read. \
+                 To remove it now, add --remove-in-use.",
+            );
+        }
+        if !data.is_empty() {
+            failure = failure.hint("To delete that data, add --delete-data.");
+        }
+        failure
+    }
+
     fn of(error: &Error, exit: Exit, without_problem: String) -> Failure {
         let problem = error.problem();
         // A write can fail in a read that the node makes for it, whose advice is for HTTP readers.
@@ -346,6 +373,11 @@ impl Failure {
             failure = failure.hint("A command that only reads can use --stale.");
         }
         failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
+        // The node's own remedy names parameters of the API.
+        if let Ok(losses) = Vec::<Warning>::deserialize(&failure.problem()["losses"]) {
+            let own = Failure::of_losses("nothing was changed", &losses);
+            (failure.message, failure.hints) = (own.message, own.hints);
+        }
         match (exit, problem) {
             (Exit::OutcomeUnknown, _) => failure.hint("Check the current state before retrying."),
             _ if error.proxy_message().is_some() && error.status() == Some(413) => failure.hint(
@@ -372,7 +404,7 @@ impl Failure {
                  An admin can use --override --reason TEXT.",
             ),
             (Exit::Conflict, _) if failure.is(Code::KillSwitch) => {
-                failure.hint("When the incident is over, run pennon flag enable.")
+                failure.hint("A write that leaves the flag off, with its off value, passes. When the incident is over, run pennon flag enable.")
             }
             (Exit::Denied, _) if error.status() == Some(401) => failure.hint(
                 "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",

@@ -77,6 +77,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Err(format!("{outcome:?}").into());
     }
     let editor = Editor {
+        in_use: Vec::new(),
         view: draft.machine().clone().into(),
         history: Box::new(|_, _| Ok(None)),
         caller: Caller::Operator,

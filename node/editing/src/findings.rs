@@ -11,9 +11,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{
-    KillSwitch, LostKillSwitch, Obstacle, PendingChange, PendingState,
-};
+use pennon_raft_store::values::{LostKillSwitch, Obstacle, PendingChange, PendingState};
 
 pub use self::webhooks::{webhook_problems, webhooks};
 use crate::kinds::KINDS;
@@ -244,7 +242,6 @@ pub fn lost_kill_switch(
     lost: &LostKillSwitch,
     policy: &Policy,
     version: Version,
-    current: Option<KillSwitch>,
 ) -> Option<Finding> {
     let LostKillSwitch {
         environment,
@@ -252,22 +249,17 @@ pub fn lost_kill_switch(
         record,
         ..
     } = lost;
-    let lacks_hold = lost.hold && current.is_none_or(|current| !current.hold);
-    if version.get() > lost.reported_at || !(policy.enabled || lacks_hold) {
+    if version.get() > lost.reported_at || !policy.enabled {
         return None;
     }
-    let state = if policy.enabled { "on" } else { "not held" };
     let text =
-        format!("{flag} is {state} in {environment}, but in the replaced cluster it was {record}");
-    let hold = if lost.hold { " --hold" } else { "" };
+        format!("{flag} is on in {environment}, but in the replaced cluster it was {record}");
     let mut finding = Severity::Warning.finding("recovery", text);
     finding.environment = Some(environment.clone());
     finding.flag = Some(flag.clone());
-    finding.summary = Some(format!(
-        "It was turned off before the recovery, and is {state} now."
-    ));
+    finding.summary = Some("It was turned off before the recovery, and is on now.".into());
     Some(finding.with_remedy(format!(
-        "Repeat it: pennon flag disable {flag} --env {environment}{hold} --reason TEXT"
+        "Repeat it: pennon flag disable {flag} --env {environment} --reason TEXT"
     )))
 }
 

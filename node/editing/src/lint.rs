@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
+use pennon_evaluator::document::{Document, Flag, FlagType, IMPORTED, Policy, Segment};
 use pennon_evaluator::lint::{self, Documents, Warning};
 use pennon_evaluator::{
     Code, EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, parse_json,
@@ -15,7 +15,7 @@ use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
 
 use crate::managed::{self, Owner, Owners};
 use crate::present::words;
-use crate::{served, splits, stored};
+use crate::{served, splits, stored, visibility};
 
 /// The configuration as it is after a write.
 pub trait Objects {
@@ -112,25 +112,20 @@ impl<'a> Write<'a> {
         (is_new && !unchecked.is_empty()).then_some(warning)
     }
 
-    /// Replacing a definition with one that lacks `server_only` publishes the flag, so every path says so.
+    /// What hiding a flag means for pages, and what it leaves visible.
     fn of_visibility(&self, after: &dyn Objects) -> Vec<Warning> {
         let key = self.object.key();
-        let may_be_hidden = |text: &str| text.contains("server_only") || text.contains("\\u");
-        if !may_be_hidden(self.value) && !self.previous.is_some_and(may_be_hidden) {
+        let is_hidden = |text: &str| Some(Flag::parse_stored(text).ok()?.server_only);
+        if !self.value.contains(visibility::FIELD)
+            || self.previous.and_then(is_hidden) != Some(false)
+            || is_hidden(self.value) != Some(true)
+        {
             return Vec::new();
         }
-        let is_hidden = |text: &str| Some(Flag::parse_stored(text).ok()?.server_only);
-        let now = is_hidden(self.value);
-        let mut found = Vec::new();
-        match (self.previous.and_then(is_hidden), now) {
-            (Some(true), Some(false)) => found.push(visible_to_browsers(key)),
-            (Some(false), Some(true)) => found.push(Code::HiddenFromBrowsers.warning(format!(
-                "pages that use {key} now get the default in their code"
-            ))),
-            _ => {}
-        }
+        let message = format!("pages that use {key} now get the default in their code");
+        let mut found = vec![Code::HiddenFromBrowsers.warning(message)];
         let variants = ObjectId::flag(stored::variant_flag_key(key).as_str());
-        if now == Some(true) && after.text(&variants).and_then(is_hidden) == Some(false) {
+        if after.text(&variants).and_then(is_hidden) == Some(false) {
             let message = format!(
                 "browser tokens can still read {}; make it server-only too",
                 variants.key()
@@ -194,11 +189,6 @@ impl<'a> Write<'a> {
         );
         (is_edit && is_retargeted && has_gap).then(|| Code::VariantsNotUpdated.warning(message))
     }
-}
-
-pub(crate) fn visible_to_browsers(flag: &str) -> Warning {
-    let message = format!("{flag} was server-only; any browser token can now read its values");
-    Code::VisibleToBrowsers.warning(message)
 }
 
 /// The objects that these writes may archive or delete, with their values so far.
@@ -282,6 +272,10 @@ pub fn off_value(objects: &dyn Objects, policy: &ObjectId) -> Option<String> {
 pub fn off_is_caller_default(view: &Machine, policy: &ObjectId) -> Option<Warning> {
     let flag: Flag = stored::document(view, &ObjectId::flag(policy.key()))?;
     let flag = flag.under(stored::document(view, policy).as_ref());
+    // A disable gives a boolean its false variant.
+    if flag.value_type == FlagType::Boolean && flag.variants.values().any(|value| *value == false) {
+        return None;
+    }
     let message = format!(
         "the off variant of {} is {}, so callers get the default in their code; to force a \
          value, change the flag's off variant",

@@ -9,27 +9,118 @@ use pennon_evaluator::lint::Warning;
 use pennon_raft_store::backup::differences;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Operation, RequestedWrite, lifted};
+use pennon_raft_store::plan::{Lifted, Operation, RequestedWrite, lifted};
 use pennon_raft_store::values::{AppliedFile, ExperimentConfig, PendingChange, Ramp, StoredValue};
 
+use crate::edits::import::named_variants;
 use crate::lint::Objects;
 use crate::present::status;
-use crate::rollouts;
-use crate::stored::{flag_of, used_by};
+use crate::retentions::{self, EventLimits};
+use crate::stored::{self, flag_of, used_by};
+use crate::{rollouts, visibility};
 
 /// The values that a restore is to leave.
 pub type Wanted = BTreeMap<ObjectId, Arc<str>>;
 
-/// Replaces in `wanted` the flags that the restore must skip with their current values, and names them.
-///
-/// These are held flags, those disabled after `base`, and unless `is_forced` those whose guarded rollout has moved on and is
-/// still running. Without that option, other policies come back without an earlier step of a rollout (E3).
-pub fn skip(
+/// Changes `wanted` so that the restore turns on, deletes and shows nothing as a side effect, and says what it changed.
+pub fn adapt(
     view: &Machine,
     wanted: &mut Wanted,
-    base: Option<u64>,
     is_forced: bool,
+    defaults: EventLimits,
 ) -> Vec<Warning> {
+    let mut notes = keep_environments(view, wanted);
+    notes.extend(keep_retentions(view, wanted, defaults));
+    notes.extend(keep_policies(view, wanted, is_forced));
+    notes.extend(keep_hidden(view, wanted));
+    notes
+}
+
+/// Keeps the environments that the backup lacks, because their events would go with them.
+fn keep_environments(view: &Machine, wanted: &mut Wanted) -> Vec<Warning> {
+    let mut notes = Vec::new();
+    for environment in view.environments() {
+        let settings = ObjectId::environment_object(environment.shared());
+        if wanted.contains_key(&settings) {
+            continue;
+        }
+        let own = view.all_objects().filter(|(object, _)| {
+            let is_named = matches!(object.kind(), Kind::Environment | Kind::Retention);
+            let is_own = object.environment() == Some(environment)
+                || is_named && object.key() == environment.as_str();
+            is_own && !object.kind().is_operational()
+        });
+        let is_preview = view.is_preview(environment.as_str());
+        for (object, found) in Vec::from_iter(own) {
+            let flag = (object.kind() == Kind::Policy).then(|| ObjectId::flag(object.key()));
+            // A preview has no say in the definitions of flags.
+            if is_preview && flag.as_ref().is_some_and(|flag| !wanted.contains_key(flag)) {
+                continue;
+            }
+            if flag.is_some_and(|flag| !has_variants(wanted.get(&flag), &found.value)) {
+                keep_flag(view, wanted, object);
+            } else {
+                keep(view, wanted, vec![object.clone()]);
+            }
+        }
+        notes.push(Code::Note.warning(format!(
+            "the {settings} is not in the backup, and stays; to delete it: pennon env delete {environment} --with-policies"
+        )));
+    }
+    notes
+}
+
+/// Whether a definition has every variant that a policy names.
+fn has_variants(flag: Option<&Arc<str>>, policy: &str) -> bool {
+    let flag = flag.and_then(|text| Flag::parse_stored(text).ok());
+    let (Some(flag), Ok(policy)) = (flag, Policy::parse_stored(policy)) else {
+        return false;
+    };
+    let names = named_variants(policy);
+    names.iter().all(|name| flag.variants.contains_key(name))
+}
+
+fn keep_retentions(view: &Machine, wanted: &mut Wanted, defaults: EventLimits) -> Vec<Warning> {
+    let mut notes = Vec::new();
+    for difference in differences(view, wanted) {
+        let object = difference.object;
+        if !retentions::lowers(view, &object, difference.then.as_deref(), defaults) {
+            continue;
+        }
+        let message = format!("the {object} stays as it is, because the backup's keeps less");
+        notes.push(Code::Note.warning(message));
+        match view.object(&object) {
+            Some(found) => wanted.insert(object, found.value.clone()),
+            None => wanted.remove(&object),
+        };
+    }
+    notes
+}
+
+fn keep_hidden(view: &Machine, wanted: &mut Wanted) -> Vec<Warning> {
+    let mut notes = Vec::new();
+    for (object, text) in wanted.iter_mut() {
+        if object.kind() != Kind::Flag
+            || !view.is_server_only(object.key())
+            || view.text(object) == Some(text)
+        {
+            continue;
+        }
+        // The planner reports a value that cannot be read.
+        let Ok(mut value) = serde_json::from_str(text) else {
+            continue;
+        };
+        if visibility::keep_hidden(&mut value, &stored::value(view, object)) {
+            *text = value.to_string().into();
+            notes.push(Code::Note.warning(visibility::stays_hidden(object.key())));
+        }
+    }
+    notes
+}
+
+/// Leaves the flags under a kill switch off. Skips those whose guarded rollout has moved on and is still running, and
+/// gives other policies no earlier step of a rollout (E3), unless `is_forced`.
+fn keep_policies(view: &Machine, wanted: &mut Wanted, is_forced: bool) -> Vec<Warning> {
     let mut skipped = BTreeMap::new();
     let mut returned = BTreeMap::new();
     let stopped = if is_forced {
@@ -58,24 +149,43 @@ pub fn skip(
         wanted.insert(policy.clone(), text);
         returned.insert(policy, Code::Rollout.warning(message));
     }
-    let differing = differences(view, wanted);
-    let values = BTreeMap::from_iter(
-        differing
-            .iter()
-            .map(|one| (&one.object, one.then.as_deref())),
-    );
-    for one in lifted(view, &values)
-        .into_iter()
-        .filter(|one| one.record.stops(base))
-    {
+    let mut left_off = BTreeMap::new();
+    for one in lifts(view, wanted) {
+        let Some(text) = wanted.get_mut(&one.policy) else {
+            continue;
+        };
+        let mut value = serde_json::from_str(text).unwrap_or_default();
+        if stored::leave_off(view, &one.policy, &mut value).is_some() {
+            *text = value.to_string().into();
+            let message = format!("the {} stays off: it was {}", one.policy, one.record);
+            left_off.insert(one.policy, Code::KillSwitch.warning(message));
+        }
+    }
+    // What remains would delete it, archive it or change its off value.
+    for one in lifts(view, wanted) {
         let message = format!("skipped the {}, which was {}", one.policy, one.record);
+        left_off.remove(&one.policy);
         skipped.insert(one.policy, Code::KillSwitch.warning(message));
     }
     for policy in skipped.keys() {
         keep_flag(view, wanted, policy);
     }
     returned.extend(skipped);
-    returned.into_values().collect()
+    returned
+        .into_values()
+        .chain(left_off.into_values())
+        .collect()
+}
+
+fn lifts(view: &Machine, wanted: &Wanted) -> Vec<Lifted> {
+    if !view.has_kill_switches() {
+        return Vec::new();
+    }
+    let differing = differences(view, wanted);
+    let values = differing
+        .iter()
+        .map(|one| (&one.object, one.then.as_deref()));
+    lifted(view, &values.collect())
 }
 
 /// The writes that take the records of a backup's directories back to it, so that their next runs apply again what was
@@ -188,7 +298,11 @@ fn keep_flag(view: &Machine, wanted: &mut Wanted, policy: &ObjectId) {
             policies.filter(|one| one.kind() == Kind::Policy && one.key() == policy.key());
         kept.extend(policies.cloned().chain([definition]));
     }
-    let mut unvisited = Vec::from_iter(kept);
+    keep(view, wanted, Vec::from_iter(kept));
+}
+
+/// Gives objects their current values, with what they need and the backup lacks.
+fn keep(view: &Machine, wanted: &mut Wanted, mut unvisited: Vec<ObjectId>) {
     while let Some(object) = unvisited.pop() {
         let Some(found) = view.object(&object) else {
             wanted.remove(&object);

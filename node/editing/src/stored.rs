@@ -7,7 +7,7 @@ use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{CompiledChange, Expected, Kind, ObjectId, Origin, Verdict};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
-use pennon_raft_store::values::{Metric, StoredValue};
+use pennon_raft_store::values::{KillSwitch, Metric, StoredValue};
 use serde_json::Value;
 
 /// An object's value, or null.
@@ -25,6 +25,21 @@ pub fn document<D: Document>(view: &Machine, object: &ObjectId) -> Option<D> {
 /// The flag of an object that is a policy.
 pub(crate) fn flag_of(view: &Machine, object: &ObjectId) -> Option<Flag> {
     (object.kind() == Kind::Policy).then(|| document(view, &ObjectId::flag(object.key())))?
+}
+
+/// Gives the new value of a policy under a kill switch the switch and the off variant that it has now.
+/// Returns the record if that changed the value.
+pub(crate) fn leave_off(view: &Machine, object: &ObjectId, new: &mut Value) -> Option<KillSwitch> {
+    let record = view.kill_switch(object)?;
+    let current: Policy = document(view, object)?;
+    let mut policy = Policy::from_json(new).ok()?;
+    if !policy.enabled && policy.off_variant == current.off_variant {
+        return None;
+    }
+    policy.enabled = false;
+    policy.off_variant = current.off_variant;
+    *new = policy.to_json_like(new);
+    Some(record)
 }
 
 /// A metric, if it exists.
@@ -187,7 +202,8 @@ pub(crate) fn with_values(
         values.into_iter().map(put).collect(),
         Origin::new("review", None),
     );
-    // Nothing is stored, so no approval is needed.
+    // Nothing is stored, so neither an approval nor a kill switch is in the way.
+    request.origin.base = Some(view.version().get());
     request.overrides_approval = true;
     let mut draft = DraftBatch::on(view).unbounded().at(now_ms);
     let Planned::Batched(item, _) = draft.plan(&request) else {

@@ -12,7 +12,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, FlagKey, MemberAction, SegmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Lifted, Operation, RequestedWrite, lifted};
+use pennon_raft_store::plan::{Lift, Lifted, Operation, RequestedWrite, lifted};
 use pennon_raft_store::values::{ExperimentConfig, KillSwitch, StoredValue};
 
 use crate::caller::Caller;
@@ -242,11 +242,7 @@ impl ChangeSet<'_> {
             lifted.retain(|one| one.policy != unseen.policy);
             lifted.push(unseen);
         }
-        let mut found = Vec::from_iter(
-            lifted
-                .iter()
-                .map(|one| Code::TurnsOn.warning(format!("this {one}"))),
-        );
+        let mut found = Vec::from_iter(lifted.iter().map(turns_on));
         let is_bulk = self.is_restore || self.naming == Naming::Object;
         if is_bulk || self.writes.len() > consequences::REVIEWED_WRITES_MAX {
             found.splice(0..0, consequences::enabled_in_bulk(before, &values));
@@ -257,12 +253,12 @@ impl ChangeSet<'_> {
             .filter(|object| object.kind() == Kind::Policy && !lifted.contains(*object));
         found.extend(others.filter_map(|policy| {
             let record = before.kill_switch(policy)?;
-            Some(Code::Note.warning(format!("{} stays off: it was {record}", place(policy))))
+            Some(stays_off(policy, &record))
         }));
         found
     }
 
-    /// Says so if a disable makes a hold, or nothing but a record.
+    /// Says so if a disable makes nothing but a record.
     fn recorded(&self, after: &Machine) -> Vec<Warning> {
         let disables = self
             .writes
@@ -274,16 +270,13 @@ impl ChangeSet<'_> {
             let is_repeated = self.before.version().get() >= record.version;
             let was_off =
                 !is_repeated && self.before.text(object).and_then(is_enabled) == Some(false);
-            let what = match record.hold {
-                true => "is held until it is enabled",
-                false if was_off => "was already off, and has a new kill switch",
-                false => return None,
-            };
-            Some(Code::Note.warning(format!(
-                "{} {what} (version {})",
-                place(object),
-                record.version
-            )))
+            was_off.then(|| {
+                Code::Note.warning(format!(
+                    "{} was already off, and has a new kill switch (version {})",
+                    place(object),
+                    record.version
+                ))
+            })
         });
         notes.collect()
     }
@@ -447,6 +440,20 @@ fn of_phases(before: &Machine, after: &Machine, experiment: &ObjectId) -> Option
             "this begins phase {number} of {experiment}; its results start again"
         ))),
     }
+}
+
+/// Says that a write leaves a kill switch in place.
+pub(crate) fn stays_off(policy: &ObjectId, record: &KillSwitch) -> Warning {
+    Code::Note.warning(format!("{} stays off: it was {record}", place(policy)))
+}
+
+/// Quotes a kill switch that a write ends, and says so if that launches a flag instead of bringing it back.
+pub fn turns_on(lifted: &Lifted) -> Warning {
+    let mut message = format!("this {lifted}");
+    if lifted.lift == Lift::Enables && lifted.record.was_not_on() {
+        message += ". It was not on before that disable, so this launches it";
+    }
+    Code::TurnsOn.warning(message)
 }
 
 /// `FLAG in ENVIRONMENT`.

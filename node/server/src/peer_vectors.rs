@@ -294,6 +294,7 @@ fn counts_and_rosters_are_frozen() {
 
     let ((environment, _), session) = &mut changes.sessions[0];
     session.details = Details {
+        application: None,
         takes_proposals: None,
         started_ms: Some(1),
         serial: Some(2),

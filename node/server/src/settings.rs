@@ -106,11 +106,16 @@ pub struct Given {
     #[arg(long, env = "PENNON_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
 
-    /// Allow non-loopback addresses without --admin-token-file. Anyone who can reach a port has full
+    /// Allow non-loopback addresses without --admin-token-file or TLS. Anyone who can reach a port has full
     /// access while the cluster has no tokens
     #[arg(long, env = "PENNON_INSECURE", num_args = 0..=1, default_missing_value = "true", require_equals = true,
         value_name = "BOOL", hide_possible_values = true)]
     pub insecure: Option<bool>,
+
+    /// Allow non-loopback addresses without TLS, where a service mesh or a proxy encrypts the traffic
+    #[arg(long, env = "PENNON_PLAINTEXT", num_args = 0..=1, default_missing_value = "true", require_equals = true,
+        value_name = "BOOL", hide_possible_values = true, value_parser = clap::builder::BoolishValueParser::new())]
+    pub plaintext: Option<bool>,
 
     /// Certificate chain for HTTPS (PEM; see pennon tls create). Reloaded when the file changes
     #[arg(long, env = "PENNON_TLS_CERT", value_name = "FILE")]
@@ -409,6 +414,8 @@ pub struct Settings {
     pub admin_token_file: Option<PathBuf>,
     /// Whether it may listen beyond loopback without those.
     pub insecure: bool,
+    /// Whether it may do so without TLS.
+    pub plaintext: bool,
     /// What it speaks https with, if it does.
     pub tls: Option<Files>,
     /// What it encrypts with between nodes, if it does.
@@ -471,6 +478,7 @@ impl Given {
             learner: self.learner.or(below.learner),
             admin_token_file: self.admin_token_file.or(below.admin_token_file),
             insecure: self.insecure.or(below.insecure),
+            plaintext: self.plaintext.or(below.plaintext),
             tls_cert: self.tls_cert.or(below.tls_cert),
             tls_key: self.tls_key.or(below.tls_key),
             peer_ca: self.peer_ca.or(below.peer_ca),
@@ -546,6 +554,7 @@ impl Given {
             learner,
             admin_token_file: self.admin_token_file,
             insecure: self.insecure.unwrap_or(false),
+            plaintext: self.plaintext.unwrap_or(false),
             tls: tls.map(|(certificate, key)| Files {
                 certificate,
                 key,

@@ -53,6 +53,7 @@ mod releases;
 mod replay;
 mod retention;
 mod rules;
+mod safe_defaults;
 mod support;
 mod sync;
 mod tokens;

@@ -153,6 +153,15 @@ impl Said {
         self
     }
 
+    /// Checks that one of the two has this.
+    #[track_caller]
+    pub(crate) fn complains_or_prints(self, text: &str) -> Said {
+        match self.out.contains(text) {
+            true => self,
+            false => self.complains(text),
+        }
+    }
+
     /// Reads stdout as JSON.
     #[track_caller]
     pub(crate) fn json(&self) -> Value {

@@ -66,6 +66,13 @@ impl Exposures {
         }
     }
 
+    /// Whether lowering the budget of an environment to this one would evict events at once.
+    pub fn would_evict(&self, environment: &str, budget: Budget, now: Duration) -> bool {
+        let index = lock(&self.index);
+        let partition = index.partitions.get(environment);
+        partition.is_some_and(|partition| partition.exceeds(budget, self.ran_ms(now)))
+    }
+
     /// Sets the budgets of the environments, evicts expired events and saves checkpoints. Call it
     /// periodically. After a budget was lowered or an epoch begun, it rewrites the files, which takes a while.
     ///

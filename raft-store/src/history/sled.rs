@@ -56,7 +56,7 @@ impl SledHistory {
     /// Only what deleting the store would not mend: another process has it open, no permission, no
     /// space, no file handles, no thread.
     pub fn open(dir: &Path, options: HistoryOptions) -> io::Result<Opened> {
-        fs::create_dir_all(dir)?;
+        crate::storage::disk::create_private_dir(dir)?;
         let lock = lock_dir(dir)?;
         let mut found = generations(dir)?;
         let next = found.last().map_or(1, |newest| newest + 1);

@@ -79,7 +79,7 @@ impl Writer {
     /// Opens and checks one generation.
     pub(super) fn open(dir: &Path, generation: u64, options: &HistoryOptions) -> io::Result<Self> {
         let path = generation_path(dir, generation);
-        fs::create_dir_all(&path)?;
+        crate::storage::disk::create_private_dir(&path)?;
         remove_generating(&path)?;
         wait_unlocked(&path.join("db"))?;
         let (theirs, cache_bytes, cluster) = (path.clone(), options.cache_bytes, options.cluster);

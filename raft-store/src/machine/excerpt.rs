@@ -140,7 +140,7 @@ impl Machine {
             // With its own token, the relay knows that the cluster is closed.
             _ if token.is_relay() => relay.is_none_or(|relay| relay.id == token.id),
             TokenKind::Server | TokenKind::Browser => {
-                token.environments().iter().all(|key| covers(key.as_str()))
+                token.environments().iter().any(|key| covers(key.as_str()))
             }
             TokenKind::Admin | TokenKind::Writer => false,
         };

@@ -201,7 +201,8 @@ impl Machine {
             .unwrap_or_default()
     }
 
-    pub(crate) fn has_kill_switches(&self) -> bool {
+    /// Whether any flag has a kill switch.
+    pub fn has_kill_switches(&self) -> bool {
         let first = ObjectId::unchecked(Kind::KillSwitch, None, "");
         let next = self.objects.range(first..).next();
         next.is_some_and(|(id, _)| id.kind() == Kind::KillSwitch)

@@ -20,7 +20,7 @@ pub const FLOOR: u32 = 15;
 pub const FLOOR_RELEASE: &str = "0.7.0";
 
 /// The highest level that this release knows. Anything that the previous release cannot read needs a level above the floor.
-pub const FEATURE_LEVEL: u32 = FLOOR;
+pub const FEATURE_LEVEL: u32 = FLOOR + 1;
 
 /// The level that these writes need.
 pub(crate) fn needed_by(writes: &[Write]) -> u32 {

@@ -27,17 +27,13 @@ pub struct Origin {
     pub directory: Option<String>,
     /// Hashes of the parts in which the applied files have adopted a manual change.
     pub agreed: Option<Vec<u32>>,
-    /// Whether its disables are holds.
-    pub hold: bool,
-    /// The version up to which its author knows the kill switches. The change may lift no later one.
+    /// The version up to which its author has seen the kill switches. The change may lift those, and no others.
     pub base: Option<u64>,
     /// The alerts for which it disables flags. The planner refuses it if all of them have done so before.
     pub alerts: Option<Vec<AlertFiring>>,
-    /// Of a restore: whether this change set is its last.
-    pub ends_restore: Option<bool>,
     /// Of a restore from this cluster's own backup: the version of that backup.
     pub backup_version: Option<u64>,
-    /// The [tagged fields](crate::tail) of a later release, which this one stores again unchanged.
+    /// The [tagged fields](crate::tail) of another release, which this one stores again unchanged.
     pub unknown_fields: String,
 }
 

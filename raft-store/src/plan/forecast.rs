@@ -7,6 +7,7 @@ use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
 use super::approvals::parsed;
+use super::switches;
 use super::{flag_of, merge_edit, pending::members, rule_shares};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId};
@@ -97,10 +98,15 @@ impl<'a> Forecast<'a> {
             Some(Policy::serving(flag.on_variant(), on))
         };
         let policy = Policy::from_json(current).ok().or_else(created);
-        policy.map_or(Value::Null, |mut policy| {
-            policy.enabled = on;
-            policy.to_json_like(current)
-        })
+        let Some(mut policy) = policy else {
+            return Value::Null;
+        };
+        policy.enabled = on;
+        let value = policy.to_json_like(current);
+        match switches::with_off_variant_for(self.machine, self.object, &value.to_string(), on) {
+            Some(adjusted) => parsed(Some(&adjusted)),
+            None => value,
+        }
     }
 
     /// What a put was made against. Two changes that each create a policy or a segment both started from an empty one.

@@ -5,15 +5,16 @@ use std::fmt;
 
 use pennon_evaluator::Fault;
 use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::approvals::parsed;
-use super::{Authority, Decided, DraftBatch, Refused};
+use super::{Authority, Decided, DraftBatch, Refused, switches};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
-use crate::model::level::Planted;
+use crate::model::level::{FEATURE_LEVEL, Planted};
 use crate::model::request::{Operation, Request};
-use crate::model::values::{KillSwitch, PendingChange, PendingState, StoredValue};
+use crate::model::values::{
+    BeforeDisable, KillSwitch, PendingChange, PendingState, StoredValue, SwitchState,
+};
 
 /// How a write changes what a disabled flag serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,10 +48,15 @@ impl Lift {
             Some((flag.archived, flag.variants.get(&off)?.clone()))
         });
         let ((was_archived, old_value), (is_archived, new_value)) = old.zip(new)?;
-        if is_archived && !was_archived {
-            return Some(Self::Archives);
+        if old_value != new_value {
+            return Some(Self::ChangesOffValue);
         }
-        (old_value != new_value).then_some(Self::ChangesOffValue)
+        (is_archived && !was_archived).then_some(Self::Archives)
+    }
+
+    /// Whether it retires the flag. A kill switch does not stop that; the services that read the flag do.
+    pub fn retires(self) -> bool {
+        matches!(self, Self::Deletes | Self::Archives)
     }
 }
 
@@ -133,7 +139,8 @@ pub(super) fn update(
     decided: &mut Decided,
 ) -> Result<(), Refused> {
     let machine = &draft.machine;
-    accept_restored(draft, decided)?;
+    let witness = Witness::of(draft, request, authority);
+    accept_undo(draft, witness, decided)?;
     let own = authority.pending.map(|(_, change)| change);
     let values = decided.values();
     let deleted = values
@@ -148,10 +155,11 @@ pub(super) fn update(
         let follows = environment.is_some_and(|key| machine.is_preview(key.as_str()))
             && !decided.index.contains_key(&lifted.policy);
         if !follows && !machine.features().has(Planted::IgnoresKillSwitch) {
-            check(&lifted, &request.origin, own, decided)?;
+            check(&lifted, witness, decided)?;
         }
-        if matches!(lifted.lift, Lift::Enables | Lift::Deletes) {
-            records.push((lifted.policy.sibling(Kind::KillSwitch), None));
+        let record = lifted.policy.sibling(Kind::KillSwitch);
+        if matches!(lifted.lift, Lift::Enables | Lift::Deletes) && !values.contains_key(&record) {
+            records.push((record, None));
         }
     }
     let disabled = match own {
@@ -177,12 +185,14 @@ pub(super) fn update(
             }
             records.push((policy.sibling(Kind::Alert), Some(json!(record))));
         }
-        let record = record(draft, &request.origin, &policy);
+        let before = before_disable(draft, &policy, own.is_some());
+        let record = record(draft, &request.origin, &policy, before);
         records.push((policy.sibling(Kind::KillSwitch), Some(json!(record))));
     }
     if let Some(change) = own.filter(|_| authority.is_rollback)
         && change.state == PendingState::Cancelled
         && let Some((policy, record)) = change.objects().next().zip(change.writes[0].lifted.clone())
+        && machine.kill_switch(&policy).is_none()
         && let Some(record) = restored(draft, decided, &policy, record)
     {
         records.push((policy.sibling(Kind::KillSwitch), Some(json!(record))));
@@ -196,8 +206,48 @@ pub(super) fn update(
     Ok(())
 }
 
-/// A lifted record as it comes back, if its policy is off afterwards and has none. It gets this version, so that it also
-/// stops the files and enables from the time in between.
+/// Says which kill switches the author of a change set has seen.
+#[derive(Clone, Copy)]
+struct Witness {
+    /// The author has seen those up to this version.
+    base: Option<u64>,
+    /// For `flag enable`, which quotes the record: the same.
+    enable_base: u64,
+}
+
+impl Witness {
+    fn of(draft: &DraftBatch, request: &Request, authority: Authority<'_>) -> Self {
+        let now = draft.version.get();
+        // Nobody has seen a version that does not exist yet, and a backup knows no later kill switch.
+        let named = request.origin.base;
+        let named = named.filter(|base| *base < now && request.onto.is_none());
+        let Some((id, change)) = authority.pending else {
+            return Self {
+                base: named,
+                enable_base: now,
+            };
+        };
+        // A stored change passed this check when it was created, against every older record.
+        let is_stored = draft.machine.pending(id.key()).is_some();
+        let created = change.created().saturating_sub(1);
+        let base = if is_stored || change.rollout.is_some() {
+            Some(created)
+        } else {
+            named
+        };
+        Self {
+            base,
+            enable_base: created,
+        }
+    }
+
+    fn has_seen(self, record: &KillSwitch) -> bool {
+        self.base.is_some_and(|base| base >= record.version)
+    }
+}
+
+/// A lifted record as it comes back, if its policy is off afterwards. It gets this version, so that it also stops the
+/// files and enables from the time in between.
 fn restored(
     draft: &DraftBatch,
     decided: &Decided,
@@ -206,51 +256,58 @@ fn restored(
 ) -> Option<KillSwitch> {
     let is_off = is_enabled(&decided.value_after(&draft.machine, policy)?) == Some(false);
     let version = draft.version.get();
-    (is_off && draft.machine.kill_switch(policy).is_none())
-        .then_some(KillSwitch { version, ..record })
+    is_off.then_some(KillSwitch { version, ..record })
 }
 
-/// Refuses every write of a record but that of an undo. The node has compared its value with the history.
-fn accept_restored(draft: &DraftBatch, decided: &mut Decided) -> Result<(), Refusal> {
+/// Refuses every write of a record but that of an undo, which removes one or brings one back. The node has checked
+/// that the value is a real one.
+fn accept_undo(draft: &DraftBatch, witness: Witness, decided: &mut Decided) -> Result<(), Refusal> {
     for at in 0..decided.writes.len() {
         let Write { object, value, .. } = &decided.writes[at];
-        let record = match object.kind() {
-            Kind::KillSwitch => value.as_ref().and_then(|text| KillSwitch::parse(text).ok()),
-            Kind::Alert => None,
-            _ => continue,
-        };
-        let policy = object.sibling(Kind::Policy);
-        let Some(record) = record.and_then(|record| restored(draft, decided, &policy, record))
-        else {
+        if !matches!(object.kind(), Kind::KillSwitch | Kind::Alert) {
+            continue;
+        }
+        let not_editable = || {
             let message = "a kill switch cannot be edited; disable or enable the flag";
-            return Err(Refusal::Invalid {
+            Refusal::Invalid {
                 write: decided.at(object),
                 faults: vec![Fault::new("", message)],
-            });
+            }
         };
+        let policy = object.sibling(Kind::Policy);
+        if object.kind() == Kind::Alert {
+            return Err(not_editable());
+        }
+        let current = draft.machine.kill_switch(&policy);
+        if let Some(current) = current.filter(|current| !witness.has_seen(current)) {
+            let why =
+                format!("this replaces a kill switch that is newer: the {policy} was {current}");
+            return Err(Refusal::KillSwitch(policy, why));
+        }
+        let Some(text) = value else {
+            continue;
+        };
+        let record = KillSwitch::parse(text).ok();
+        let record = record.and_then(|record| restored(draft, decided, &policy, record));
+        let record = record.ok_or_else(not_editable)?;
         decided.writes[at].value = Some(json!(record).to_string().into());
     }
     Ok(())
 }
 
-fn check(
-    lifted: &Lifted,
-    origin: &Origin,
-    own: Option<&PendingChange>,
-    decided: &Decided,
-) -> Result<(), Refusal> {
+fn check(lifted: &Lifted, witness: Witness, decided: &Decided) -> Result<(), Refusal> {
     let Lifted { policy, record, .. } = lifted;
-    // An enable that was requested before the hold does not answer it.
-    let is_explicit = lifted.lift == Lift::Enables
-        && decided.switched.contains(policy)
-        && own.is_none_or(|change| change.created() > record.version);
-    if is_explicit || !record.stops(origin.base) {
-        return Ok(());
-    }
-    let why = match record.hold {
-        true => format!("only an explicit enable lifts a hold, but this {lifted}"),
-        false => format!("a kill switch is newer than this change, which {lifted}"),
+    let is_switched = decided.switched.contains(policy);
+    let why = match lifted.lift {
+        Lift::Deletes | Lift::Archives => return Ok(()),
+        _ if witness.has_seen(record) => return Ok(()),
+        Lift::Enables if is_switched && witness.enable_base >= record.version => return Ok(()),
+        // A repeated disable may replace the caller's default with false.
+        Lift::ChangesOffValue if is_switched => return Ok(()),
+        Lift::Enables => "a kill switch stays until the flag is enabled or the disable is undone",
+        Lift::ChangesOffValue => "only an edit of that value changes what a kill switch serves",
     };
+    let why = format!("{why}, but this {lifted}");
     Err(Refusal::KillSwitch(policy.clone(), why))
 }
 
@@ -266,39 +323,58 @@ fn rolled_back(draft: &DraftBatch, change: &PendingChange, decided: &Decided) ->
     (is_off && draft.machine.kill_switch(&policy).is_none()).then_some(policy)
 }
 
-fn record(draft: &DraftBatch, origin: &Origin, policy: &ObjectId) -> KillSwitch {
+/// What a disable replaces. A rollback leaves off a flag that was off before its rollout.
+fn before_disable(draft: &DraftBatch, policy: &ObjectId, is_rollback: bool) -> BeforeDisable {
     let machine = &draft.machine;
-    let environment = policy.environment().map(|key| key.shared());
-    let settings = environment.and_then(|key| machine.object(&ObjectId::environment_object(key)));
-    let settings: Value = parsed(settings.map(|found| &*found.value));
-    let earlier = machine.kill_switch(policy);
-    let hold = origin.hold
-        || settings["hold_disables"] == true
-        || earlier.as_ref().is_some_and(|earlier| earlier.hold);
+    let text = machine.object(policy).map(|found| &*found.value);
+    let state = match text.and_then(is_enabled) {
+        _ if is_rollback => SwitchState::Off,
+        Some(true) => SwitchState::On,
+        Some(false) => SwitchState::Off,
+        None => SwitchState::NoPolicy,
+    };
+    let disabled = text.filter(|_| !is_rollback);
+    BeforeDisable {
+        version: draft.version.get(),
+        state,
+        record: machine.kill_switch(policy).map(Box::new),
+        off_variant: disabled
+            .and_then(|text| switches::replaced_off_variant(machine, policy, text)),
+    }
+}
+
+fn record(
+    draft: &DraftBatch,
+    origin: &Origin,
+    policy: &ObjectId,
+    before: BeforeDisable,
+) -> KillSwitch {
+    let machine = &draft.machine;
     let version = draft.version.get();
+    let reason = origin.reason.as_deref();
+    let earlier = before.record.as_deref();
+    if let Some(earlier) = earlier {
+        // Neither a repetition nor an alert may erase the record that names the incident.
+        let is_alert_after_reason = origin.alerts.is_some() && earlier.reason.is_some();
+        if reason.is_none() || reason == earlier.reason.as_deref() || is_alert_after_reason {
+            return KillSwitch {
+                version,
+                ..earlier.clone()
+            };
+        }
+    }
     let placeholder = match machine.object(policy) {
         None => Some(version),
-        Some(_) => earlier.as_ref().and_then(|earlier| earlier.placeholder),
+        Some(_) => earlier.and_then(|earlier| earlier.placeholder),
     };
-    match (earlier, origin.reason.as_deref()) {
-        // Neither a repetition without a reason nor an alert may erase the one that names the incident.
-        (Some(earlier), reason)
-            if earlier.reason.is_some()
-                && (reason.is_none() || origin.alerts.clone().is_some()) =>
-        {
-            KillSwitch {
-                version,
-                hold,
-                ..earlier
-            }
-        }
-        (_, reason) => KillSwitch {
-            by: origin.actor.to_string(),
-            at_ms: draft.time_ms,
-            reason: reason.map(Into::into),
-            version,
-            hold,
-            placeholder,
-        },
-    }
+    let record = KillSwitch {
+        by: origin.actor.to_string(),
+        at_ms: draft.time_ms,
+        reason: reason.map(Into::into),
+        version,
+        placeholder,
+        // The previous release does not know this field, and a disable must not wait for the upgrade.
+        replaced: (machine.level() >= FEATURE_LEVEL).then_some(before),
+    };
+    record.bounded()
 }

@@ -1,14 +1,17 @@
 //! What must hold between tokens (I12).
 //!
-//! A token is made and revoked, and nothing else ever happens to it but to its name, service, description and rate limit: so whoever reads
+//! A token is made and revoked, and loses the environments that are deleted. Only its name, service, description and rate limit can be edited: so whoever reads
 //! the history knows what it allowed. As long as there are tokens one of them is an admin's, or nobody could
 //! revoke the others. Without any the cluster is open.
 
 use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 
-use super::{Decided, Refused};
+use serde_json::{Value, json};
+
+use super::{Decided, Refused, approvals};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
+use crate::model::level::FEATURE_LEVEL;
 
 /// Tokens in one cluster at most.
 pub(super) const COUNT_MAX: usize = 10_000;
@@ -64,6 +67,53 @@ pub(super) fn make_room(machine: &Machine, now_ms: u64, decided: &mut Decided) {
     }));
 }
 
+/// Takes deleted environments out of all tokens, so that none has rights in a later one of the same name.
+///
+/// A sign-in is left alone: its roles come from groups, which may name environments that do not exist.
+pub(super) fn leave_deleted_environments(machine: &Machine, decided: &mut Decided) {
+    let writes = decided.writes.iter();
+    let deleted =
+        writes.filter(|one| one.object.kind() == Kind::Environment && one.value.is_none());
+    let deleted = Vec::from_iter(deleted.map(|write| write.object.key().to_owned()));
+    if deleted.is_empty() {
+        return;
+    }
+    for token in machine.tokens().filter(|token| !token.is_sign_in()) {
+        let object = ObjectId::token(token.id.shared());
+        let before = approvals::parsed(machine.object(&object).map(|found| &*found.value));
+        let after = without_environments(before.clone(), &deleted);
+        if after == before || decided.index.contains_key(&object) {
+            continue;
+        }
+        // The previous release cannot read an empty list. Such a token grants nothing, so it is revoked instead.
+        let is_readable = machine.level() >= FEATURE_LEVEL || after["environments"] != json!([]);
+        decided.writes.push(Write {
+            object,
+            value: is_readable.then(|| after.to_string().into()),
+            expected: Expected::Any,
+        });
+    }
+}
+
+fn without_environments(mut token: Value, deleted: &[String]) -> Value {
+    if let Some(Value::Array(names)) = token.get_mut("environments") {
+        names.retain(|name| deleted.iter().all(|key| name != key));
+    }
+    if let Some(Value::Object(roles)) = token.get_mut("limited_roles") {
+        roles.retain(|name, _| !deleted.contains(name));
+    }
+    if let Some(Value::Object(roles)) = token.get_mut("roles")
+        && !roles.is_empty()
+    {
+        roles.retain(|name, _| !deleted.contains(name));
+        // A token without any role would be an editor.
+        if roles.is_empty() {
+            roles.insert("*".into(), "viewer".into());
+        }
+    }
+    token
+}
+
 /// Checks the tokens that a change set writes.
 pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Result<(), Refused> {
     let tokens = || {
@@ -73,7 +123,7 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
     let Some(first) = tokens().next() else {
         return Ok(());
     };
-    for write in tokens() {
+    for write in tokens().filter(|write| decided.index.contains_key(&write.object)) {
         if let Some(now) = parsed(write) {
             check_one(before, next, decided, write, &now)?;
         }
@@ -127,6 +177,10 @@ fn check_one(
     // Groups may name environments that do not exist yet.
     if now.is_sign_in() {
         return Ok(());
+    }
+    if !now.covers_all() && now.environments().is_empty() {
+        let fault = Fault::new("/environments", "a new token needs an environment");
+        return Err(invalid(decided, write, fault));
     }
     let environments = now
         .environments()

@@ -17,7 +17,7 @@
 use std::error::Error;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -243,6 +243,17 @@ pub struct RealDisk {
     writes: bool,
 }
 
+/// Creates a directory, and its missing parents, for its owner alone: data has secrets and subject keys.
+///
+/// # Errors
+/// It cannot be created. One that exists is no error, and keeps its permissions.
+pub fn create_private_dir(path: &std::path::Path) -> io::Result<()> {
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)
+}
+
 impl RealDisk {
     /// Opens the files in `root` only for reading, so that it may be a read-only volume.
     pub fn read_only(root: impl Into<PathBuf>) -> RealDisk {
@@ -258,7 +269,7 @@ impl RealDisk {
     /// The directory cannot be created.
     pub fn new(root: impl Into<PathBuf>) -> io::Result<RealDisk> {
         let root = root.into();
-        std::fs::create_dir_all(&root)?;
+        create_private_dir(&root)?;
         Ok(RealDisk { root, writes: true })
     }
 
@@ -279,7 +290,7 @@ impl RealDisk {
 impl Disk for RealDisk {
     fn open(&self, path: &str, how: Open) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
-        options.read(true).write(self.writes);
+        options.read(true).write(self.writes).mode(0o600);
         match how {
             Open::Existing => &mut options,
             Open::CreateNew => options.create_new(true),
@@ -315,7 +326,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, dir: &str) -> io::Result<()> {
-        std::fs::create_dir_all(self.at(dir))
+        create_private_dir(&self.at(dir))
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {

@@ -233,7 +233,7 @@ impl DirectoryLock {
     /// Another process has it (the message gives its process id when known), or the system failed.
     pub fn acquire(data_dir: &Path) -> Result<DirectoryLock, OpenError> {
         let io_error = |e| OpenError::io(LOCK, "cannot lock the data directory", e);
-        std::fs::create_dir_all(data_dir).map_err(io_error)?;
+        super::disk::create_private_dir(data_dir).map_err(io_error)?;
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
         let mut file = options.open(data_dir.join(LOCK)).map_err(io_error)?;

@@ -33,15 +33,13 @@ fn every_field_has_its_stored_tag() {
         from_files: Some(true),
         directory: Some("shop".into()),
         agreed: Some(vec![1, 2]),
-        hold: true,
         base: Some(7),
         alerts: Some(Vec::new()),
-        ends_restore: Some(false),
         backup_version: Some(5),
         ..Origin::new("ana", Some("why"))
     };
     let text = format!(
-        "why|files=true|alerts=[]|hold=true|base=7|agreed=[1,2]|restore=false|backup=5|\
+        "why|files=true|alerts=[]|base=7|agreed=[1,2]|backup=5|\
          directory=\"shop\"|approval={APPROVAL}"
     )
     .replace('|', "\u{1f}");

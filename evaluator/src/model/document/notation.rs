@@ -47,18 +47,22 @@ pub trait Document: Serialize + Sized {
 
     /// Writes it, keeping the notation of `written` wherever that means the same.
     fn to_json_like(&self, written: &Value) -> Value {
-        let mut after = self.to_json();
-        let Ok(before) = Self::from_stored(written).map(|before| before.to_json()) else {
-            return after;
-        };
-        // A list that lost its last item stays, for programs that read it.
-        for (name, value) in before.as_object().into_iter().flatten() {
-            if value.is_array() && after.get(name).is_none() {
-                after[name] = json!([]);
-            }
-        }
-        overlay(written, &before, after)
+        in_notation_of(self, written)
     }
+}
+
+fn in_notation_of<D: Document>(document: &D, written: &Value) -> Value {
+    let mut after = document.to_json();
+    let Ok(before) = D::from_stored(written).map(|before| before.to_json()) else {
+        return after;
+    };
+    // A list that lost its last item stays, for programs that read it.
+    for (name, value) in before.as_object().into_iter().flatten() {
+        if value.is_array() && after.get(name).is_none() {
+            after[name] = json!([]);
+        }
+    }
+    overlay(written, &before, after)
 }
 
 impl Document for Flag {
@@ -68,6 +72,15 @@ impl Document for Flag {
 
     fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
         Faults::collect(|faults| parse::read_flag(None, value, faults.skipping_unknown_fields()))
+    }
+
+    fn to_json_like(&self, written: &Value) -> Value {
+        let mut value = in_notation_of(self, written);
+        // A write that omits this field keeps the stored value.
+        if written["server_only"] == true && !self.server_only {
+            value["server_only"] = false.into();
+        }
+        value
     }
 }
 

@@ -174,14 +174,7 @@ fn print_in_words(terminal: &Terminal, line: AuditLine) -> Result<(), Failure> {
         return terminal.line(format!("    {}", shown(step)));
     }
     let mut changed = match (line.object.kind == Kind::KillSwitch.as_str(), line.lines) {
-        (true, _)
-            if line
-                .after
-                .as_ref()
-                .is_some_and(|record| record["hold"] == true) =>
-        {
-            return terminal.line("    held until it is enabled");
-        }
+        (true, _) if line.after.is_none() => return terminal.line("    its kill switch has ended"),
         (true, _) => return terminal.line("    disabled while it was already off"),
         (_, Some(lines)) => lines,
         (_, None) => {

@@ -178,10 +178,7 @@ impl<'a> ChangeSets<'a> {
             };
             let post =
                 ops::PostChanges::new(&self.recorded_body(set)).restore(restores.then_some(true));
-            // Only a cluster that takes a base knows that parameter.
-            let continues = restores && !is_last && why.base.is_some();
-            let post = post.base(why.base).continues(continues.then_some(true));
-            let post = post.backup_version(self.backup_version);
+            let post = post.base(why.base).backup_version(self.backup_version);
             let sent = why.send(context, post).await;
             let response = match sent.map_err(|failure| failure.with_places(relocated)) {
                 Ok(response) => response,
@@ -373,7 +370,7 @@ impl<'a> ChangeSets<'a> {
         why: &WriteArgs,
     ) -> Result<Vec<Warning>, Failure> {
         let first = &self.sets[0];
-        let post = why.on(ops::PostChanges::new(&self.body(first)));
+        let post = why.on(ops::PostChanges::new(&self.body(first)).base(why.base));
         let previewed = context.question(DryRun::new(post)).await;
         let preview = previewed
             .map_err(|failure| failure.with_places(|pointer| relocated(first, pointer)))?;

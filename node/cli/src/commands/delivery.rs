@@ -141,6 +141,24 @@ pub fn report(context: &CliContext, waited: Option<WriteDelivery>) -> Result<(),
     }
 }
 
+/// Prints who has a version within a second. The write stands, so a client that lags is no failure.
+pub(crate) async fn report_briefly(
+    context: &CliContext,
+    environment: &str,
+    version: Version,
+) -> Result<(), Failure> {
+    const WAIT: Duration = Duration::from_secs(1);
+    let receipts = ops::GetReceipts::new(environment)
+        .version(version)
+        .wait(WAIT);
+    match tokio::time::timeout(2 * WAIT, context.question(receipts)).await {
+        Ok(Ok(receipts)) => people(context, &receipts.delivery),
+        _ => context
+            .terminal
+            .line("who has the change is not known yet; run pennon status"),
+    }
+}
+
 /// Which nodes have it.
 fn nodes(delivery: &Delivery) -> String {
     let names = |wanted: fn(&NodePart) -> bool| {

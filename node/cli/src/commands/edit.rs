@@ -85,6 +85,7 @@ impl ReviewArgs {
         request.subjects = Some(self.subjects.iter().map(subject).collect());
         request.at.clone_from(&self.why.at);
         request.request_approval = self.why.request_approval.then_some(true);
+        request.remove_in_use = self.why.remove_in_use.then_some(true);
         loop {
             let response = preview(context, &request).await?;
             let mut body = response.json();

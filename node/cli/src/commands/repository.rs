@@ -39,7 +39,7 @@ use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::markdown::fenced;
 use crate::output::review;
-use crate::output::terminal::{counted, result_field};
+use crate::output::terminal::{SHOWN_MAX, counted, result_field};
 use crate::output::warnings::Configuration;
 use crate::remote::connection::CliContext;
 
@@ -103,7 +103,7 @@ pub struct ApplyCommand {
     #[arg(long, requires = "keep")]
     strict: bool,
 
-    /// Overwrite manual changes made in the cluster, and kill switches that are not held
+    /// Overwrite manual changes made in the cluster, except kill switches
     #[arg(long)]
     force: bool,
 
@@ -283,16 +283,16 @@ pub async fn apply(command: ApplyCommand, context: CliContext) -> Result<(), Fai
     plan.cancelled = Some(Vec::new());
     plan.keeps_pending = command.keep_pending;
     let options = apply::Options {
-        why: command
-            .why
-            .applying_files()
-            .with_base(plan.base.filter(|_| !command.force)),
+        why: command.why.applying_files().with_base(plan.base),
         live: command.live,
         yes: command.yes,
         atomic: command.atomic,
         markdown: command.markdown,
     };
-    let conflict = plan.conflict().filter(|_| !command.force);
+    let conflict = match command.force {
+        true => later_kill_switches(&plan),
+        false => plan.conflict(),
+    };
     run(&context, &mut plan, &options, conflict).await?;
     match plan.not_applied.len() {
         count @ 1.. if command.strict => {
@@ -304,6 +304,17 @@ pub async fn apply(command: ApplyCommand, context: CliContext) -> Result<(), Fai
         }
         _ => Ok(()),
     }
+}
+
+/// The refusal of a plan that overwrites manual changes. Its only conflicts are kill switches.
+fn later_kill_switches(plan: &Plan) -> Option<Failure> {
+    if plan.conflicts().is_empty() {
+        return None;
+    }
+    let text = "nothing was applied, because a kill switch is newer than the files";
+    let conflicts = plan.conflicts().iter().take(SHOWN_MAX);
+    let failure = conflicts.fold(Failure::new(Exit::Conflict, text), Failure::hint);
+    Some(failure.hint("Run pennon export first, or apply the other edits with --keep."))
 }
 
 /// Draws a plan and writes it, unless it has a conflict.

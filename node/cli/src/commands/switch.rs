@@ -1,6 +1,9 @@
 //! `pennon flag enable` and `disable`.
 
+use std::io::IsTerminal;
+
 use clap::{ArgGroup, Args};
+use pennon_client::Version;
 use pennon_client::admin::Response;
 use pennon_client::api::{FlagSelection, ObjectName, Written, ops};
 use pennon_evaluator::Code;
@@ -42,9 +45,10 @@ pub struct EnableCommand {
 #[command(group = ArgGroup::new("selection").args(["flags", "tag", "project"]).required(true).multiple(true))]
 #[command(after_help = "Examples:
   pennon flag disable new-search --env production --reason INC-7
-  pennon flag disable --tag checkout --env production --hold --reason INC-8
+  pennon flag disable --tag checkout --env production --reason INC-8
 
-It records who disabled each flag, when and why. Several flags are disabled in one version.")]
+Each flag stays off until someone enables it or undoes the disable, whose command this prints.
+Several flags are disabled in one version.")]
 pub struct DisableCommand {
     /// Keys of the flags
     #[arg(value_name = "FLAG")]
@@ -58,8 +62,7 @@ pub struct DisableCommand {
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
 
-    /// Refuse every write that would undo this, until pennon flag enable
-    #[arg(long, conflicts_with_all = ["at", "request_approval"])]
+    #[arg(long, hide = true)]
     hold: bool,
 
     #[command(flatten)]
@@ -139,9 +142,33 @@ impl DisableCommand {
 
     async fn disable(&self, context: &CliContext, flag: &str) -> Result<(), Failure> {
         let environment = &self.scope.env;
-        let disable = ops::DisableFlag::new(environment, flag).hold(self.hold.then_some(true));
+        let disable = ops::DisableFlag::new(environment, flag);
         let answer = send(context, disable, &self.why).await?;
-        report(context, environment, flag, &self.state(context), &answer)
+        let reported = report(context, environment, flag, &self.state(context), &answer);
+        let version = answer.change_version.unwrap_or(answer.version);
+        self.follow_up(context, version, Some(flag)).await?;
+        reported
+    }
+
+    /// Prints the command that ends the incident and, for a person who did not ask to wait, who has the change.
+    async fn follow_up(
+        &self,
+        context: &CliContext,
+        version: Version,
+        flag: Option<&str>,
+    ) -> Result<(), Failure> {
+        if !context.terminal.is_table() {
+            return Ok(());
+        }
+        let environment = &self.scope.env;
+        // The version may also hold the changes of others.
+        let key = flag.map_or(String::new(), |flag| format!(" --key={flag}"));
+        let undo = format!("to undo this: pennon undo {version}{key} --env={environment}");
+        context.terminal.note(shown(&undo));
+        if self.why.awaits_only_commit() && std::io::stdout().is_terminal() {
+            delivery::report_briefly(context, environment, version).await?;
+        }
+        Ok(())
     }
 
     async fn disable_all(&self, context: &CliContext) -> Result<(), Failure> {
@@ -151,8 +178,7 @@ impl DisableCommand {
             project: self.project.clone()
         });
         let environment = &self.scope.env;
-        let disable =
-            ops::DisableFlags::new(environment, &selection).hold(self.hold.then_some(true));
+        let disable = ops::DisableFlags::new(environment, &selection);
         let written = send(context, disable, &self.why).await?;
         let terminal = &context.terminal;
         if terminal.is_table() {
@@ -174,7 +200,10 @@ impl DisableCommand {
         } else {
             terminal.value(&written.json())?;
         }
-        delivery::report(context, written.into_inner().delivery)
+        let version = written.version;
+        let reported = delivery::report(context, written.into_inner().delivery);
+        self.follow_up(context, version, None).await?;
+        reported
     }
 }
 

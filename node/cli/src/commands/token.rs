@@ -376,7 +376,8 @@ fn described(value: &Value) -> String {
         roles => format!(" with the role {roles}"),
     };
     let place = match shown(&token.environments.unwrap_or_default().join(", ")).as_str() {
-        "" => "everything".to_owned(),
+        "" if token.kind == "admin" => "everything".to_owned(),
+        "" => "no environment".to_owned(),
         "*" => "all environments".to_owned(),
         these => these.to_owned(),
     };

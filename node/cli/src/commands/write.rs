@@ -15,7 +15,7 @@ use pennon_client::Version;
 use pennon_client::admin::{self, Response};
 use pennon_client::api::{
     Approval, Change, ChangesWritten, DeleteFlagEdit, DryRun, Expected, ObjectName, Operation,
-    PreviewRequest, WriteOperation, Written, ops,
+    Preview, PreviewRequest, WriteOperation, Written, ops,
 };
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
@@ -103,9 +103,9 @@ pub struct WriteArgs {
     #[arg(long, value_name = "TEXT")]
     pub(super) reason: Option<String>,
 
-    /// Wait until the write is committed, applied (on every node), delivered (to every connected
-    /// client; one that is reconnecting may still serve the old value as FRESH) or settled (every
-    /// streaming client has it, has said goodbye or is STALE). Exits with 7 after --timeout
+    /// Wait until the write is committed, applied (on every node), delivered (to every client that is
+    /// connected or reconnecting) or settled (every streaming client has it, has said goodbye or is
+    /// STALE). Exits with 7 after --timeout
     #[arg(
         long,
         value_enum,
@@ -126,6 +126,14 @@ pub struct WriteArgs {
     /// As an admin, skip a required approval; audited
     #[arg(long = "override", requires = "reason")]
     pub(super) is_override: bool,
+
+    /// Also take a flag from a service that read it within 24 hours
+    #[arg(long)]
+    pub(super) remove_in_use: bool,
+
+    /// Also delete stored events or history
+    #[arg(long)]
+    pub(super) delete_data: bool,
 
     #[arg(skip)]
     from_files: bool,
@@ -466,7 +474,7 @@ impl WriteArgs {
         }
     }
 
-    /// The same, for change sets that must lift no kill switch after this version.
+    /// The same, for change sets that may end the kill switches up to this version.
     pub fn with_base(&self, base: Option<Version>) -> Self {
         Self {
             base,
@@ -542,6 +550,24 @@ impl WriteArgs {
         self.at.is_some() || self.request_approval
     }
 
+    /// Fails as the write would, if its review has a loss that no option accepts.
+    pub(crate) fn check_losses(&self, preview: &Preview) -> Result<(), Failure> {
+        let mut refused = preview.losses.clone().unwrap_or_default();
+        refused.retain(|loss| match loss.is(Code::FlagInUse) {
+            true => !self.remove_in_use,
+            false => !self.delete_data,
+        });
+        match refused.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::of_losses("nothing was changed", &refused)),
+        }
+    }
+
+    /// Whether it waits only for the commit.
+    pub(crate) fn awaits_only_commit(&self) -> bool {
+        self.ack == Ack::Committed
+    }
+
     /// Fails if this is the dry run of an override that the node would refuse.
     pub(crate) async fn check_override(
         &self,
@@ -549,13 +575,17 @@ impl WriteArgs {
         set: &Value,
     ) -> Result<(), Failure> {
         if self.is_override && self.is_dry_run() {
-            let post = ops::PostChanges::new(set).reason(self.reason.as_deref());
-            let post = post
-                .approval(Some(Approval::Override))
-                .at(self.at.as_deref());
+            let post = self.on(ops::PostChanges::new(set).base(self.base));
             context.question(DryRun::new(post)).await?;
         }
         Ok(())
+    }
+
+    /// Adds the losses that the options accept to a write.
+    pub fn accepting<O: WriteOperation>(&self, operation: O) -> O {
+        operation
+            .remove_in_use(self.remove_in_use)
+            .delete_data(self.delete_data)
     }
 
     /// Adds the reason, time and approval to a write.
@@ -566,7 +596,8 @@ impl WriteArgs {
             _ => None,
         };
         let operation = operation.reason(self.reason.as_deref());
-        let operation = operation
+        let operation = self
+            .accepting(operation)
             .applies_files(self.from_files)
             .reviewed(self.reviewed.as_deref());
         operation.at(self.at.as_deref()).approval(approval)

@@ -22,6 +22,11 @@ impl Replacement {
         Self::with_mode(target, temporary, 0o666)
     }
 
+    /// Starts a file that only its owner can read.
+    pub fn private(target: &Path, temporary: &Path) -> io::Result<Self> {
+        Self::with_mode(target, temporary, 0o600)
+    }
+
     /// Starts a file with this mode, less the umask.
     pub fn with_mode(target: &Path, temporary: &Path, mode: u32) -> io::Result<Self> {
         let mut options = File::options();

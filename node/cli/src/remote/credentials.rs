@@ -53,7 +53,7 @@ pub(crate) fn store(urls: &[String], token: Option<&str>) -> Result<(), Failure>
 fn replace(file: &Path, text: &str) -> io::Result<()> {
     fs::create_dir_all(file.parent().unwrap_or(file))?;
     let temporary = file.with_extension(std::process::id().to_string());
-    let new = Replacement::with_mode(file, &temporary, 0o600)?;
+    let new = Replacement::private(file, &temporary)?;
     new.file().write_all(text.as_bytes())?;
     new.commit()
 }

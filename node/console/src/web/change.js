@@ -14,6 +14,12 @@ import { showSaved } from './ui/saved.js';
 /** Between two questions whether a write happened. */
 const AGAIN_MS = 1000;
 
+/** The parameters with which a write accepts a loss, and their labels. */
+const ACCEPTANCES = {
+  remove_in_use: 'Take the flag from the services that read it',
+  delete_data: 'Delete this data for good',
+};
+
 /** The reason and time of the last dialog, if it was cancelled. The next one gets them if it is about the same change. */
 const cancelled = personalMap();
 
@@ -25,8 +31,8 @@ export const forgetCancelled = () => cancelled.clear();
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
  * needsTime (can only be scheduled), movesFrom (the time that it replaces), request (see `api.write`), first (requests that precede it; they need no approval),
  * environments (whose clients are waited for), objects (where the address of the request
- * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `lead`, `view`, `allowed`,
- * `needs_approval` and perhaps another `request`; only an urgent change can be saved before that). Returns what was written, or null.
+ * does not name them), sending (called before the request is sent), review (for the time in "Apply later", resolves to `lead`, `view`, `allowed`,
+ * `needs_approval`, `losses` and perhaps another `request`; only an urgent change can be saved before that). Returns what was written, or null.
  * `review` also gets a signal, which aborts when its view is replaced or the dialog closes.
  */
 export function change(plan) {
@@ -104,6 +110,29 @@ export function change(plan) {
         fill(actions, cancel, isNeeded ? approvalButtons : go);
       approvalNotice.hidden = !isNeeded;
     };
+    const acceptances = h('div');
+    /** The parameters that the user has ticked. */
+    const accepted = {};
+    const offerAcceptance = (losses = []) => {
+      const names = new Set(
+        losses.map(({ code }) => (code === 'flag-in-use' ? 'remove_in_use' : 'delete_data')),
+      );
+      const box = (name) =>
+        h(
+          'label',
+          { class: 'check' },
+          h('input', {
+            type: 'checkbox',
+            required: true,
+            checked: accepted[name],
+            onchange: ({ target }) => {
+              accepted[name] = target.checked || undefined;
+            },
+          }),
+          ACCEPTANCES[name],
+        );
+      fill(acceptances, [...names].map(box));
+    };
     const allowSaving = (isAllowed) => {
       for (const control of [go, ...approvalButtons]) control.disabled = !isAllowed;
     };
@@ -141,6 +170,7 @@ export function change(plan) {
         allowed,
         needs_approval: isGated,
         request: reviewedRequest,
+        losses,
         error,
       } = await plan.review(dueAt(), signal).catch(failed);
       if (number !== started) return;
@@ -155,6 +185,7 @@ export function change(plan) {
             : problem(error)),
       );
       offerApproval(isGated === true);
+      offerAcceptance(losses ?? error?.fields?.losses);
       allowSaving(plan.urgent || allowed !== false);
     };
     later.addEventListener('input', showReview);
@@ -194,7 +225,7 @@ export function change(plan) {
           `Apply later (${plan.needsTime ? '' : 'optional; '}${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`,
           later,
         ),
-      plan.fields,
+      acceptances,
     );
     const submit = async (event) => {
       event.preventDefault();
@@ -206,6 +237,7 @@ export function change(plan) {
       }
       started += 1;
       if (!api.token.get()) api.name.set(who.value.trim());
+      plan.sending?.();
       setBusy(true);
       fill(outcome, h('p', null, 'Saving …'));
       dialog.scrollTop = dialog.scrollHeight;
@@ -217,13 +249,14 @@ export function change(plan) {
         }
         written = await insist(
           request,
-          { reason: reason.value.trim(), at, approval },
+          { reason: reason.value.trim(), at, approval, ...accepted },
           outcome,
           ended.signal,
         );
       } catch (why) {
         if (ended.signal.aborted) return;
         if (why.slug === 'approval-required') offerApproval(true);
+        if (why.fields?.losses) offerAcceptance(why.fields.losses);
         fill(outcome, problem(why));
         setBusy(false);
         dialog.scrollTop = dialog.scrollHeight;
@@ -358,7 +391,8 @@ const faultText = ({ pointer, message }) =>
 
 /** A problem's own message is in the terms of the HTTP API, so its fields take precedence. */
 function messageOf(why) {
-  const { code, faults = [], users = [], object, current } = why.fields ?? {};
+  const { code, faults = [], users = [], object, current, losses } = why.fields ?? {};
+  if (losses) return `${losses.map(({ message }) => message).join('; ')}.`;
   if (code === 'version-conflict')
     return `${actorName(current?.updated_by ?? 'Someone')} saved a conflicting change. Nothing was saved; cancel and review again.`;
   if (object && users.length > 0)

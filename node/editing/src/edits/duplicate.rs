@@ -27,6 +27,7 @@ pub(super) fn duplicate(
     // The key is the default salt.
     flag.salt = None;
     flag.archived = false;
+    flag.server_only = true;
     flag.remove_by = None;
     let mut edited = Edited::default();
     edited.values.push((target.clone(), flag.to_json()));

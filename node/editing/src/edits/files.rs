@@ -25,6 +25,7 @@ use serde_json::Value;
 use self::base::Base;
 pub use self::past::Past;
 pub use self::records::{Applier, Records};
+use crate::visibility;
 
 const ENABLED: &str = "enabled";
 
@@ -103,6 +104,18 @@ fn means_same(one: &Value, other: &Value) -> bool {
         && names.all(|name| is_empty(&one[name]) && is_empty(&other[name]))
 }
 
+/// Whether an object was changed by hand in a way that its removed file must not overrule. Turning it off is a step
+/// towards its removal, and who may see it no longer matters.
+fn outlives_its_file(said: &Value, current: &Value) -> bool {
+    let is_off = current[ENABLED] == false;
+    let mut current = current.clone();
+    let switch = [ENABLED, "off_variant"].into_iter().filter(|_| is_off);
+    for name in switch.chain([visibility::FIELD]) {
+        set_field(&mut current, name, said[name].clone());
+    }
+    !means_same(said, &current)
+}
+
 /// Null removes the field.
 fn set_field(object: &mut Value, name: &str, value: Value) {
     match (object.as_object_mut(), value) {
@@ -146,7 +159,7 @@ impl Past {
         };
         if file.is_null() || current.is_null() {
             let is_manual = match (recorded, self.changes.first()) {
-                (Some(said), _) => !means_same(said, current),
+                (Some(said), _) => outlives_its_file(said, current),
                 (None, Some(last)) => !self.applier.has_made(last),
                 (None, None) => !self.is_whole,
             };
@@ -160,10 +173,17 @@ impl Past {
             }
             return merged;
         }
+        let mut file = file.clone();
+        if object.kind() == Kind::Flag {
+            visibility::complete_file(&mut file, current, is_exported);
+            merged.value.clone_from(&file);
+        }
+        let file = &file;
         for name in differing(file, current) {
-            let result = base
-                .field(name)
-                .and_then(|base| merge_field(name, base, &file[name], &current[name]));
+            let result = base.field(name).and_then(|base| match name {
+                visibility::FIELD => Some(self.merge_visibility(base, file, current)),
+                _ => merge_field(name, base, &file[name], &current[name]),
+            });
             let is_conflict = result.is_none();
             let mut result = result.unwrap_or_else(|| current[name].clone());
             if let Some(side) = [file, current]
@@ -200,6 +220,16 @@ impl Past {
             }
         }
         merged
+    }
+
+    /// A file that begins to set the field is obeyed, unless it would show a flag that was hidden by hand meanwhile.
+    fn merge_visibility(&self, base: &Value, file: &Value, current: &Value) -> Value {
+        let name = visibility::FIELD;
+        let is_edit = match base {
+            Value::Null => visibility::is_hidden(file) || self.cause(name) == Cause::Unknown,
+            base => *base != file[name],
+        };
+        if is_edit { &file[name] } else { &current[name] }.clone()
     }
 
     fn changes_of(&self, field: &str) -> impl Iterator<Item = &HistoryLine> {
@@ -264,7 +294,7 @@ impl Merged {
     }
 }
 
-/// Takes out of a flag and its policy every edit that would lift a kill switch.
+/// Takes out of a flag and its policy every edit that would turn it on, or change what it serves while it is off.
 pub(super) fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged) {
     for kept in policy
         .kept
@@ -284,14 +314,10 @@ pub(super) fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged)
             flag.each_ref().map(Option::as_deref),
             policy.each_ref().map(Option::as_deref),
         )
+        .filter(|lift| !lift.retires())
     };
-    match lift(flag, policy) {
-        Some(Lift::Deletes) => policy.keep(None, cause(), true),
-        Some(Lift::Enables) => policy.keep(Some(ENABLED), cause(), true),
-        _ => {}
-    }
-    if lift(flag, policy) == Some(Lift::Archives) {
-        flag.keep(Some("archived"), cause(), true);
+    if lift(flag, policy) == Some(Lift::Enables) {
+        policy.keep(Some(ENABLED), cause(), true);
     }
     if lift(flag, policy).is_some() && policy.value["off_variant"] != policy.current["off_variant"]
     {

@@ -6,13 +6,13 @@
 mod enables;
 mod files;
 mod imported;
-mod incidents;
 mod laws;
 mod movers;
 mod plans;
 mod projects;
 mod reach;
 mod releases;
+mod safety;
 mod tokens;
 mod world;
 

@@ -21,6 +21,7 @@ use crate::lint::Objects;
 use crate::managed::Owners;
 use crate::rollouts;
 use crate::stored::{self, document};
+use crate::warnings::stays_off;
 
 pub(super) fn promote(
     editor: &Editor,
@@ -143,6 +144,9 @@ pub(super) fn copy_policy(
     }
     let mut value = policy.to_json_like(&stored::value(view, source));
     keep_record(&mut value, &stored::value(view, target));
+    if let Some(record) = stored::leave_off(view, target, &mut value) {
+        edited.notes.push(stays_off(target, &record));
+    }
     edited.values.push((target.clone(), value));
     Ok(needed)
 }

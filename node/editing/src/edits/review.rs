@@ -14,11 +14,13 @@ use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{
-    EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
+    Code, EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::machine::{Machine, MachineView};
-use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare, merge_edit};
+use pennon_raft_store::plan::{
+    Lift, Operation, Request, RequestedWrite, RuleShare, lifted, merge_edit,
+};
 use serde_json::{Value, json};
 
 pub use self::deferred::Deferral;
@@ -30,9 +32,10 @@ use crate::movers::LoadedSnapshots;
 use crate::placeholder::History;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
-use crate::secrets;
+use crate::removals::Removal;
 use crate::stored::{self, document};
 use crate::warnings::Naming;
+use crate::{secrets, visibility};
 
 const DRAFTS_MAX: usize = 500;
 const CHANGED_MEANWHILE: &str = "was changed by someone else during this edit";
@@ -50,6 +53,26 @@ pub struct Editor {
     /// What remains of [`WORK_MAX`](crate::movers::WORK_MAX) for this request.
     pub work_left: Cell<u64>,
     pub loaded: LoadedSnapshots,
+    /// What an undo must not take from the services that read it.
+    pub in_use: Vec<Removal>,
+}
+
+/// What the author of some drafts has said about them.
+#[derive(Clone, Copy)]
+struct Intent {
+    /// All are meant to turn their flag on.
+    enables: bool,
+    /// One replaces whole values, and so may change an off value that its author has not looked at.
+    overwrites: bool,
+}
+
+impl Intent {
+    fn of(edits: &[api::DraftEdit]) -> Self {
+        Self {
+            enables: edits.iter().all(|edit| edit.enables == Some(true)),
+            overwrites: edits.iter().any(|edit| edit.overwrite == Some(true)),
+        }
+    }
 }
 
 impl Editor {
@@ -83,7 +106,32 @@ impl Editor {
 
     /// Writes or deletes one object, keeping concurrent changes to its other parts.
     pub fn draft(&self, edit: api::DraftEdit) -> Result<api::Preview, EditError> {
-        self.review(self.drafted(edit)?)
+        let intent = Intent::of(std::slice::from_ref(&edit));
+        let edited = self.drafted(edit)?;
+        let base = self.base_of_drafts(&edited.values, intent);
+        self.review_as(edited, Naming::None, base)
+    }
+
+    /// The base with which drafts end or change a kill switch, if their author means to.
+    fn base_of_drafts(&self, values: &[(ObjectId, Value)], intent: Intent) -> Option<u64> {
+        if !self.view.has_kill_switches() {
+            return None;
+        }
+        let texts = values
+            .iter()
+            .map(|(_, value)| (!value.is_null()).then(|| value.to_string()));
+        let texts = Vec::from_iter(texts);
+        let objects = values.iter().map(|(object, _)| object);
+        let lifted = lifted(
+            &self.view,
+            &objects.zip(texts.iter().map(Option::as_deref)).collect(),
+        );
+        let has = |lift| lifted.iter().any(|one| one.lift == lift);
+        let is_meant = match has(Lift::Enables) {
+            true => intent.enables,
+            false => has(Lift::ChangesOffValue) && !intent.overwrites,
+        };
+        is_meant.then(|| self.view.version().get())
     }
 
     /// Several drafts as one change set. Warnings and errors name their object.
@@ -94,6 +142,7 @@ impl Editor {
                 "{count} drafts; the maximum is {DRAFTS_MAX}"
             )));
         }
+        let intent = Intent::of(&edits);
         let (mut named, mut followers) = (BTreeMap::new(), BTreeMap::new());
         let mut notes = Vec::new();
         for edit in edits {
@@ -111,7 +160,8 @@ impl Editor {
         followers.extend(named);
         let values = self.changing(followers)?;
         let objects = Vec::from_iter(values.iter().map(|(object, _)| object.clone()));
-        let reviewed = self.review_as(Edited { values, notes }, Naming::Object, None);
+        let base = self.base_of_drafts(&values, intent);
+        let reviewed = self.review_as(Edited { values, notes }, Naming::Object, base);
         if let Err(EditError::Refused(refusal)) = &reviewed
             && let Refusal::Invalid { write, faults } = &**refusal
             && let Some(object) = objects.get(*write as usize)
@@ -138,11 +188,17 @@ impl Editor {
             Kind::Segment => draft::expand_values(&mut value)?,
             _ => Vec::new(),
         };
-        if overwrites {
-            base = stored::value(&self.view, &object);
+        let stored = stored::value(&self.view, &object);
+        if kind == Kind::Flag && !overwrites && visibility::is_hidden(&base) {
+            // The draft began with the field, so removing it is an edit.
+            visibility::spell_out(&mut value);
         }
-        let value = self.merged(&object, &base, &value)?;
+        if overwrites {
+            base = stored.clone();
+        }
+        let mut value = self.merged(&object, &base, &value)?;
         if kind == Kind::Flag {
+            visibility::complete(&mut value, &stored);
             variants::check_draft(&self.view, &self.caller, &object, &value)?;
         }
         let follower = self.variant_flag_after(&object, &value);
@@ -454,14 +510,17 @@ impl Editor {
         naming: Naming,
     ) -> Result<api::Preview, EditError> {
         let mut request = Request::new(writes, Origin::new("preview", None));
-        if let Some(base) = preview.base {
-            request.origin.base = Some(base);
-        }
+        request.origin.base = preview.base;
         self.check_projects(&request)?;
         if self.deferral.waits() {
             return self.review_deferred(preview, request);
         }
         let run = self.run(request, naming, &mut preview)?;
+        // An edit may have said what the dry run says again.
+        let mut said = BTreeSet::new();
+        preview
+            .warnings
+            .retain(|one| !one.is(Code::Note) || said.insert(one.message.clone()));
         self.add_effects(
             &mut preview,
             &run.ok_or_else(|| invalid("the dry run had no outcome"))?,

@@ -185,6 +185,10 @@ fn explained(env: &str, mistake: &Mistake) -> (String, String) {
     let attribute = mistake.reads.name.as_deref().unwrap_or_default();
     let deleted = format!("If it was deleted, see: pennon audit --key {flag}");
     match mistake.reads.result.as_str() {
+        "not_found" if mistake.is_hidden == Some(true) => (
+            format!("gets its default for {flag}, which is hidden from browsers"),
+            format!("If every visitor may see it: pennon flag visibility {flag} all"),
+        ),
         "not_found" if mistake.exists => (
             format!(
                 "gets its default for {flag}, which is archived, has no policy here, or is outside its application"

@@ -126,8 +126,8 @@ pub fn turned_off(record: KillSwitch) -> TurnedOff {
     build!(TurnedOff {
         by: record.by,
         at: timestamp(record.at_ms).to_string(),
-        reason: record.reason,
-        held: record.hold
+        held: true,
+        reason: record.reason
     })
 }
 

@@ -379,7 +379,7 @@ pub fn lifted_by(change: &PendingChange) -> Vec<Warning> {
     let warnings = change.writes.iter().filter_map(|write| {
         let is_deleted = write.op == PendingOp::Delete;
         let lifted = Lifted::cleared(write.object()?, write.lifted.clone()?, is_deleted);
-        Some(Code::TurnsOn.warning(format!("this {lifted}")))
+        Some(crate::warnings::turns_on(&lifted))
     });
     warnings.collect()
 }

@@ -12,9 +12,9 @@ use pennon_raft_store::values::{PendingChange, PendingState, Ramp, StoredValue};
 use serde_json::Value;
 
 use crate::caller::Caller;
+use crate::lapses;
 use crate::managed::{self, Owners};
 use crate::stored::{document, segments_named};
-use crate::{lapses, lint};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -159,7 +159,6 @@ fn inherited(
 /// What only a restore warns of, because its writes get no review.
 pub(crate) fn restored(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
     let mut found = unguarded(before, writes);
-    found.extend(unhidden(before, writes));
     let experiments = writes
         .iter()
         .flat_map(|one| altered_experiments(before, one));
@@ -214,20 +213,6 @@ fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
                 write.object
             ))
         })
-    });
-    warnings.take(WARNINGS_MAX).collect()
-}
-
-/// The server-only flags that a restore shows to browsers again.
-fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
-    let warnings = writes.iter().filter_map(|write| {
-        let Operation::Put(text) = &write.operation else {
-            return None;
-        };
-        let key = write.object.key();
-        let was_hidden = write.object.kind() == Kind::Flag && before.is_server_only(key);
-        let is_shown = was_hidden && !Flag::parse(text).ok()?.server_only;
-        is_shown.then(|| lint::visible_to_browsers(key))
     });
     warnings.take(WARNINGS_MAX).collect()
 }

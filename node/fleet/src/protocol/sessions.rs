@@ -100,9 +100,16 @@ pub struct Details {
     /// Whether every known session of it was a poll.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_polls: bool,
+    /// A hash of the key of the application that it asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<u64>,
 }
 
 impl Details {
+    pub(crate) fn application_hash(key: &str) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(key.as_bytes())
+    }
+
     fn merged(self, other: Self, started_ms: u64) -> Self {
         Self {
             started_ms: Some(started_ms),
@@ -114,6 +121,7 @@ impl Details {
             takes_proposals: self.takes_proposals.max(other.takes_proposals),
             is_foreign: self.is_foreign || other.is_foreign,
             only_polls: self.only_polls && other.only_polls,
+            application: self.application.or(other.application),
         }
     }
 }

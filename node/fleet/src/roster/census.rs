@@ -10,7 +10,7 @@ use super::relays::{self, Relay};
 use super::table::Rows;
 use super::{RECENT_MS, REFRESH_MS, excuses};
 use crate::protocol::clients::ClientKey;
-use crate::protocol::sessions::{Credential, Key, Mark, Presence, Profile, Run, Session};
+use crate::protocol::sessions::{Credential, Details, Key, Mark, Presence, Profile, Run, Session};
 
 /// A client that refuses the cluster closes its stream at once. A proxy may pass that on later.
 const FOREIGN_STREAM_MAX_MS: u64 = 60_000;
@@ -120,6 +120,11 @@ impl Client {
 
     pub(crate) fn takes_proposals(&self) -> bool {
         self.state == ClientState::Streaming && self.session.details.takes_proposals == Some(true)
+    }
+
+    /// Whether it has asked for only this application's flags. Its token may restrict it too.
+    pub fn has_asked_for(&self, application: &str) -> bool {
+        self.session.details.application == Some(Details::application_hash(application))
     }
 
     pub fn profile(&self) -> &Profile {

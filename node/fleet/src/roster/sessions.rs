@@ -154,8 +154,29 @@ impl LocalSessions {
         }
     }
 
+    /// Notes the application that the client which was just noted has asked for.
+    pub fn note_application(&self, key: Key, application: Option<&str>) {
+        let Some(hash) = application.map(Details::application_hash) else {
+            return;
+        };
+        let mut table = self.table();
+        let known = table.get(&key);
+        if let Some(mut session) = known
+            .filter(|one| one.details.application != Some(hash))
+            .cloned()
+        {
+            session.details.application = Some(hash);
+            table.put(key, session);
+        }
+    }
+
     /// Notes a caller that has a node evaluate, or runs on demand. One entry stands for all processes of its service.
-    pub fn note_service(&self, environment: &EnvironmentKey, profile: Profile, is_on_demand: bool) {
+    pub fn note_service(
+        &self,
+        environment: &EnvironmentKey,
+        profile: Profile,
+        is_on_demand: bool,
+    ) -> Key {
         let token = profile.credential.token_id().unwrap_or_default();
         let client = ClientKey::service(&profile.service_name(), token);
         let profile = Profile {
@@ -166,7 +187,9 @@ impl LocalSessions {
         let mut session = self.session(Presence::Remote, Version::ZERO, profile);
         session.details.is_on_demand = is_on_demand;
         session.details.takes_proposals = Some(true);
-        self.refresh((environment.clone(), client), session);
+        let key = (environment.clone(), client);
+        self.refresh(key.clone(), session);
+        key
     }
 
     fn refresh(&self, key: Key, session: Session) {

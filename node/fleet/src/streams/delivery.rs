@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use self::clients::{Known, combine_reports};
 use self::inquiry::Inquiry;
+pub use self::settlement::Awaited;
 use self::settlement::Unsettled;
 use crate::protocol::calls;
 use crate::protocol::clients::{ClientKey, ClientList};
@@ -182,12 +183,12 @@ pub struct Findings {
 
 impl Findings {
     /// The time until every streaming client has the version, has said goodbye or can no longer be `FRESH`.
-    pub async fn settled_in(&self, roster: &Roster) -> Duration {
-        let census = match self.unsettled.needs_roster() {
+    pub async fn settled_in(&self, awaited: Awaited, roster: &Roster) -> Duration {
+        let census = match self.unsettled.needs_roster(awaited) {
             true => Some(roster.read_after(&self.tallied).await),
             false => None,
         };
-        Duration::from_millis(self.unsettled.remaining_ms(census.as_ref()))
+        Duration::from_millis(self.unsettled.remaining_ms(awaited, census.as_ref()))
     }
 
     pub fn is_complete(&self) -> bool {

@@ -112,6 +112,19 @@ impl Gathered {
         !readers.is_empty() && readers.keys().all(is_broken)
     }
 
+    /// Whether a service has read a flag since a time, and not only in vain.
+    pub(crate) fn has_found(&self, service: &str, flag: &str, since_ms: u64) -> bool {
+        let first = Series {
+            flag: flag.into(),
+            ..Series::without_flag(ReadResult::Variant)
+        };
+        let own = self.summary.totals.range(first..);
+        own.take_while(|(series, _)| series.flag == flag)
+            .filter(|(series, _)| series.result != ReadResult::NotFound)
+            .filter_map(|(_, services)| services.get(service))
+            .any(|total| total.last_ms > since_ms)
+    }
+
     pub fn unreachable(&self) -> impl Iterator<Item = String> {
         let names = self.missing.iter();
         names.map(|name| format!("node {name} is unreachable or records no usage"))

@@ -29,8 +29,8 @@ mod counts;
 mod gathered;
 mod hosts;
 mod last_reads;
+pub mod readers;
 mod recent;
-pub mod retirement;
 mod summary;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);

@@ -41,6 +41,7 @@ use crate::webhook_queues::WebhookQueues;
 
 mod eviction;
 mod experiment_health;
+pub(crate) mod losses;
 mod lost_kill_switches;
 mod peer_handler;
 pub(crate) mod restarts;

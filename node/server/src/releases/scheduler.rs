@@ -9,7 +9,6 @@ use std::time::Duration;
 use pennon_cluster::auth::Caller;
 use pennon_cluster::store::writer::Written;
 use pennon_evaluator::{Token, Version};
-use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Approval, Operation, Request, RequestedWrite};
@@ -21,6 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Integrations;
 use super::watcher::{is_watched, watch};
 use crate::core::Core;
+use crate::core::losses::{self, Accepted};
 
 pub(super) const TICK: Duration = Duration::from_millis(200);
 const WRITE_MAX: Duration = Duration::from_secs(5);
@@ -77,7 +77,7 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
     }
 }
 
-/// What to do with a change that is due. One that retires a protected flag in use is held, and checked again if `rechecks`.
+/// What to do with a change that is due. One with a loss that its author has not accepted is held, and checked again if `rechecks`.
 async fn action_for(
     core: &Core,
     change: &PendingChange,
@@ -87,26 +87,25 @@ async fn action_for(
     if change.is_missed(change.due_ms, now_ms) {
         return Some(PendingAction::Miss);
     }
-    let view = core.view();
-    let retired = Retirements::of_pending(&view, change).protected(&view);
-    let is_held = change.held.is_some() && !retired.is_empty();
+    let is_held = change.held.is_some() && change.rollout.is_none();
     if is_held && !rechecks {
         return None;
     }
-    match retired
-        .check(&core.usage, &core.roster, &view, &Caller::Operator)
-        .await
-        .refusal
-    {
-        None => Some(PendingAction::Apply(None)),
-        Some(_) if is_held => None,
-        // Not the refusal itself, which names services that a reader of this change may not see.
-        Some(_) => Some(PendingAction::Hold(
-            "it retires a flag that was read within 24 hours, \
-             which the setting \"Protect flags in use\" (protect_read_flags) forbids"
-                .into(),
-        )),
-    }
+    let view = core.view();
+    let writes = losses::writes_of(&view, change);
+    let found = losses::assess(core, &view, &Caller::Operator, &writes).await;
+    let accepted = Accepted::by(change);
+    let Some(loss) = found.losses.iter().find(|loss| !accepted.covers(loss)) else {
+        return Some(PendingAction::Apply(None));
+    };
+    // Not the loss itself, which names services that a reader of this change may not see.
+    let why = match loss.removal {
+        Some(_) => "it would take a flag from a service that read it within 24 hours",
+        None => {
+            "it would delete stored events or history; cancel it, or request it again and accept that"
+        }
+    };
+    (!is_held).then(|| PendingAction::Hold(why.into()))
 }
 
 /// Logs each obstacle once.

@@ -177,8 +177,7 @@ impl Shared {
             Some(build!(LostKillSwitch {
                 environment: policy.environment()?.to_string(),
                 flag: policy.key().into(),
-                record: record.to_string(),
-                hold: record.hold
+                record: record.to_string()
             }))
         }));
         let Some(address) = successor.address.as_ref().filter(|_| !lost.is_empty()) else {

@@ -63,7 +63,7 @@ impl Store {
                             directory.display()
                         ))
                     };
-                    std::fs::create_dir_all(&directory).map_err(unwritable)?;
+                    pennon_raft_store::disk::create_private_dir(&directory).map_err(unwritable)?;
                     let lock = DirectoryLock::acquire(&directory).map_err(NodeError::new)?;
                     let disk = RealDisk::new(&directory).map_err(unwritable)?;
                     let disk: Arc<dyn Disk> = Arc::new(disk);

@@ -84,7 +84,8 @@ Examples:
   pennon restore flags.backup               preview, confirm and restore
 
 Replaces all configuration except tokens, autopilot, webhooks and pending changes, and deletes
-objects that are not in the backup. Held flags are skipped and named.
+objects that are not in the backup. It keeps kill switches, newer environments and longer
+retentions, shows no hidden flag, and names each of these.
 Up to 10,000 changes or 15 MiB are restored atomically; more need several change sets, which the
 preview says. The previous values remain in the history.
 A restore cannot be scheduled or approved, so --at and --request-approval are refused.")]
@@ -96,7 +97,7 @@ pub(crate) struct RestoreCommand {
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
 
-    /// Skip only held flags: lift the kill switches since a restore broke off, and bring back the rules of failed rollouts
+    /// Also bring back the rules of rollouts that have moved on or ended
     #[arg(long)]
     force: bool,
 
@@ -141,7 +142,8 @@ async fn check_quorum(context: &CliContext) -> Result<(), Failure> {
 
 async fn fetch(context: &CliContext, file: &Path, aside: &Path) -> Result<Replacement, Failure> {
     let unwritable = |why| Failure::unwritable(aside, &why);
-    let new = Replacement::new(file, aside).map_err(unwritable)?;
+    // A backup has the secrets of webhooks, and subject keys.
+    let new = Replacement::private(file, aside).map_err(unwritable)?;
     let mut keep = |piece: &[u8]| new.file().write_all(piece);
     context.admin.download("/v1/backup", &mut keep).await?;
     new.file().sync_all().map_err(unwritable)?;
@@ -266,6 +268,7 @@ pub(crate) async fn restore(command: RestoreCommand, context: CliContext) -> Res
         Compact::of(&item)
     });
     let restore = ops::Restore::of(&Vec::from_iter(wanted)).force(command.force.then_some(true));
+    let restore = command.why.accepting(restore);
     check_quorum(&context).await?;
     let backup_version = own_version(&context, machine).await?;
     let restore = restore.backup_version(backup_version);
@@ -285,9 +288,10 @@ pub(crate) async fn restore(command: RestoreCommand, context: CliContext) -> Res
         object,
         version: one.version.map_or(0, Version::get),
         before: current.get(object).cloned(),
-        after: machine
-            .object(object)
-            .map(|_| stored::value(machine, object).into()),
+        after: (one.op != "delete").then(|| match &one.value {
+            Some(adapted) => Compact::of(adapted),
+            None => stored::value(machine, object).into(),
+        }),
     });
     let sets = ChangeSets::new(writes.collect()).of_backup(backup_version);
     sets.announce(&context);
@@ -311,19 +315,17 @@ pub(crate) async fn restore(command: RestoreCommand, context: CliContext) -> Res
         let done = send(&context, restore.onto(preview.onto.as_str()), &command.why).await?;
         done.into_inner()
     } else {
-        let base = Some(preview.base.unwrap_or(preview.version));
-        let last = sets
-            .post(&context, &command.why.with_base(base), true)
-            .await?
-            .written;
+        let last = sets.post(&context, &command.why, true).await?.written;
         if has_records {
             restore_records(&context, restore, &command.why).await?;
         }
         let mut restored = preview.into_inner();
         (restored.version, restored.delivery) = (last.version, last.delivery);
-        restored
-            .warnings
-            .retain(|one| one.is(Code::KillSwitch) || one.is(Code::Rollout));
+        restored.warnings.retain(|one| {
+            [Code::KillSwitch, Code::Rollout, Code::Note]
+                .iter()
+                .any(|code| one.is(*code))
+        });
         restored.warnings.extend(last.warnings);
         restored
     };
@@ -371,7 +373,7 @@ async fn finish(context: &CliContext, backup: &Machine, is_stranding: bool) -> R
     Ok(())
 }
 
-/// Disables again what a kill switch kept off in the backup, since only a disable writes a record or a hold.
+/// Disables again what a kill switch kept off in the backup, since only a disable writes a record.
 async fn repeat_kill_switches(context: &CliContext, backup: &Machine) -> Result<(), Failure> {
     let records = backup.all_objects().map(|(id, _)| id);
     for id in records.filter(|id| id.kind() == Kind::KillSwitch) {
@@ -381,21 +383,13 @@ async fn repeat_kill_switches(context: &CliContext, backup: &Machine) -> Result<
         else {
             continue;
         };
-        let found = context.find(&named(id)).await?;
-        let has_hold = |found: &Value| found["hold"] == true;
-        if found.is_some_and(|found| has_hold(&found.value) || !record.hold) {
+        if context.find(&named(id)).await?.is_some() {
             continue;
         }
         let mut reason = format!("restored: {record}");
         reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
         let disable = ops::DisableFlag::new(environment.as_str(), id.key());
-        context
-            .call(
-                disable
-                    .hold(record.hold.then_some(true))
-                    .reason(reason.as_str()),
-            )
-            .await?;
+        context.call(disable.reason(reason.as_str())).await?;
         context
             .terminal
             .note(shown(&format!("{} in {environment} is {record}", id.key())));
@@ -468,7 +462,7 @@ fn report(
     }
     if all.is_empty() && !warnings.is_empty() {
         warnings::report(terminal, warnings);
-        return terminal.line("nothing to restore: only the skipped flags differ");
+        return terminal.line("nothing to restore: only what stays as it is differs");
     }
     if all.is_empty() {
         return terminal.line(format!(

@@ -144,8 +144,8 @@ impl Made {
              nodes = {}\nport = {}\npeer-port = {}\n",
             self.nodes, self.port, self.peer_port
         );
-        let written =
-            std::fs::create_dir_all(data).and_then(|()| std::fs::write(data.join(MADE), text));
+        let written = pennon_raft_store::disk::create_private_dir(data)
+            .and_then(|()| std::fs::write(data.join(MADE), text));
         written.map_err(|why| {
             Failure::other(format!(
                 "cannot use the data directory {}: {why}",
@@ -282,7 +282,11 @@ async fn listen(
             serve::listen(
                 option,
                 &std::net::SocketAddr::new(ip, first + n).to_string(),
-                command.insecure,
+                serve::Protection {
+                    authenticates: command.insecure,
+                    encrypts: command.insecure,
+                    tls_options: "",
+                },
             )
             .await
         };

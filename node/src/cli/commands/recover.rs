@@ -102,7 +102,8 @@ impl RecoverCommand {
         amendments.disable.extend(kept_off.keys().cloned());
         amendments.disable.sort();
         amendments.disable.dedup();
-        std::fs::create_dir_all(&self.data).map_err(|why| Failure::unwritable(&self.data, &why))?;
+        pennon_raft_store::disk::create_private_dir(&self.data)
+            .map_err(|why| Failure::unwritable(&self.data, &why))?;
         let _lock = DirectoryLock::acquire(&self.data).map_err(|why| failed(&why))?;
         let disk =
             RealDisk::new(&self.data).map_err(|why| Failure::unwritable(&self.data, &why))?;

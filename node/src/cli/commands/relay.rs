@@ -45,9 +45,12 @@ pub(crate) struct RelayCommand {
     /// Address for clients
     #[arg(long, env = "PENNON_LISTEN", value_name = "HOST:PORT", default_value = settings::LISTEN_DEFAULT)]
     listen: String,
-    /// Listen beyond this machine without a token
+    /// Listen beyond this machine without a token or TLS
     #[arg(long, env = "PENNON_INSECURE")]
     insecure: bool,
+    /// Listen beyond this machine without TLS, where a service mesh or a proxy encrypts the traffic
+    #[arg(long, env = "PENNON_PLAINTEXT", value_parser = clap::builder::BoolishValueParser::new())]
+    plaintext: bool,
     /// PEM certificate chain for clients
     #[arg(
         long,
@@ -114,12 +117,12 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
     let nodes = context.urls.iter().map(|url| context.admin_for(url, None));
     let mut nodes: Vec<_> = nodes.collect::<Result<_, _>>()?;
     nodes.shuffle(&mut random);
-    let listener = listen(
-        "--listen",
-        &command.listen,
-        command.insecure || context.token.is_some(),
-    )
-    .await?;
+    let protection = super::serve::Protection {
+        authenticates: command.insecure || context.token.is_some(),
+        encrypts: command.insecure || command.plaintext || command.tls_cert.is_some(),
+        tls_options: "--tls-cert and --tls-key",
+    };
+    let listener = listen("--listen", &command.listen, protection).await?;
     let address = address(&listener);
     let files = command
         .tls_cert

@@ -120,15 +120,24 @@ async fn serve(command: ServeCommand) -> Result<(), Failure> {
         None => AdminTokens::default(),
     };
     // Whoever is given tokens asks for them. (I12)
-    let beyond = settings.insecure || admin_tokens.are_given();
-    let open = async |option, address| match resolve(option, address).await {
-        Ok(resolved) => bind(option, address, &resolved, beyond),
+    let protection = |has_tls: bool, tls_options| Protection {
+        authenticates: settings.insecure || admin_tokens.are_given(),
+        encrypts: settings.insecure || settings.plaintext || has_tls,
+        tls_options,
+    };
+    let open = async |option, address, protection| match resolve(option, address).await {
+        Ok(resolved) => bind(option, address, &resolved, protection),
         // DNS may work after a restart.
         Err(failure) if command.supervised => Err(failure.with_exit(Exit::Failure)),
         Err(failure) => Err(failure),
     };
-    let api = open("--listen", &settings.listen).await?;
-    let peer = open("--peer-listen", &settings.peer_listen).await?;
+    let api = protection(settings.tls.is_some(), "--tls-cert and --tls-key");
+    let api = open("--listen", &settings.listen, api).await?;
+    let peer = protection(
+        settings.peer_tls.is_some(),
+        "--tls-cert, --tls-key and --peer-ca",
+    );
+    let peer = open("--peer-listen", &settings.peer_listen, peer).await?;
     let scheme = if settings.tls.is_some() {
         "https"
     } else {
@@ -465,9 +474,14 @@ pub(super) fn watch_certificates(
 pub(crate) async fn listen(
     option: &str,
     address: &str,
-    beyond: bool,
+    protection: Protection,
 ) -> Result<TcpListener, Failure> {
-    bind(option, address, &resolve(option, address).await?, beyond)
+    bind(
+        option,
+        address,
+        &resolve(option, address).await?,
+        protection,
+    )
 }
 
 async fn resolve(option: &str, address: &str) -> Result<Vec<SocketAddr>, Failure> {
@@ -477,17 +491,23 @@ async fn resolve(option: &str, address: &str) -> Result<Vec<SocketAddr>, Failure
     }
 }
 
+/// What a listener needs beyond loopback. Each holds also if the operator has waived it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Protection {
+    pub(super) authenticates: bool,
+    pub(super) encrypts: bool,
+    /// The options that turn on TLS for it.
+    pub(super) tls_options: &'static str,
+}
+
 fn bind(
     option: &str,
     address: &str,
     resolved: &[SocketAddr],
-    beyond: bool,
+    protection: Protection,
 ) -> Result<TcpListener, Failure> {
-    if !beyond
-        && let Some(open) = resolved
-            .iter()
-            .find(|resolved| !resolved.ip().is_loopback())
-    {
+    let open = resolved.iter().find(|one| !one.ip().is_loopback());
+    if let Some(open) = open.filter(|_| !protection.authenticates) {
         return Err(Failure::usage(format!(
             "{option} {address} is reachable from other machines ({}) without \
              authentication: anyone could read and change every flag",
@@ -498,6 +518,18 @@ fn bind(
              pass --admin-token-file FILE on every node.",
         )
         .hint("Alternatively, listen on 127.0.0.1, or pass --insecure on a trusted network."));
+    }
+    if let Some(open) = open.filter(|_| !protection.encrypts) {
+        return Err(Failure::usage(format!(
+            "{option} {address} is reachable from other machines ({}) without TLS: \
+             anyone on the network could read tokens and flags",
+            open.ip()
+        ))
+        .hint(format!(
+            "Create a certificate with pennon tls create, and set {}.",
+            protection.tls_options
+        ))
+        .hint("If a service mesh or a proxy encrypts this traffic, set PENNON_PLAINTEXT=true."));
     }
     net::listen(resolved).map_err(|why| cannot_listen(option, address, &why))
 }

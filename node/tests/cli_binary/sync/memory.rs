@@ -6,6 +6,7 @@ use pennon_client::api::{HistoryLine, HistoryPage, SyncRequest};
 use pennon_editing::caller::Caller;
 use pennon_editing::edits::files::{Past, sync};
 use pennon_editing::present::named;
+use pennon_editing::retentions::EventLimits;
 use pennon_editing::{restore, stored};
 use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::codec;
@@ -225,7 +226,14 @@ impl System for Memory {
         let request: SyncRequest = serde_json::from_value(request).unwrap();
         let read_past =
             |object: &ObjectId, since, applier| Ok(self.past(object, since, Past::new(applier)));
-        let plan = sync::plan(&self.machine, &Caller::Operator, &request, &read_past).unwrap();
+        let plan = sync::plan(
+            &self.machine,
+            &Caller::Operator,
+            &request,
+            &Default::default(),
+            &read_past,
+        )
+        .unwrap();
         if !plan.conflicts.is_empty() {
             return Ended::Conflict;
         }
@@ -311,7 +319,11 @@ impl System for Memory {
         };
         let backed_up = texts(|kind| !kind.is_operational());
         let mut wanted = backed_up.clone();
-        restore::skip(&self.machine, &mut wanted, None, false);
+        let limits = EventLimits {
+            events: 1_000_000,
+            days: 90,
+        };
+        restore::adapt(&self.machine, &mut wanted, false, limits);
         let mut writes = Vec::from_iter(
             differences(&self.machine, &wanted)
                 .iter()

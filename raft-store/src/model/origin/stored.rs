@@ -12,15 +12,13 @@ use crate::legacy::origin::{APPROVAL_MARKER, split_approval};
 use crate::model::command::RequestId;
 use crate::storage::tail::SEPARATOR;
 
-// A stored tag keeps its type, and is never reused.
+// A stored tag keeps its type, and is never reused. Earlier releases also wrote `hold` and `restore`.
 const APPROVAL: &str = "approval";
 const FROM_FILES: &str = "files";
 const DIRECTORY: &str = "directory";
 const AGREED: &str = "agreed";
-const HOLD: &str = "hold";
 const BASE: &str = "base";
 const ALERTS: &str = "alerts";
-const RESTORE: &str = "restore";
 const BACKUP: &str = "backup";
 
 /// A reason without the characters that would end it, so that it cannot forge a field.
@@ -37,12 +35,8 @@ impl Origin {
         let mut tail = self.unknown_fields.clone();
         push_field(&mut tail, FROM_FILES, self.from_files.as_ref());
         push_field(&mut tail, ALERTS, self.alerts.as_ref());
-        if self.hold {
-            push_field(&mut tail, HOLD, Some(&true));
-        }
         push_field(&mut tail, BASE, self.base.as_ref());
         push_field(&mut tail, AGREED, self.agreed.as_ref());
-        push_field(&mut tail, RESTORE, self.ends_restore.as_ref());
         push_field(&mut tail, BACKUP, self.backup_version.as_ref());
         push_field(&mut tail, DIRECTORY, self.directory.as_ref());
         push_field(&mut tail, APPROVAL, self.approval.as_ref());
@@ -56,10 +50,8 @@ impl Origin {
             FROM_FILES => self.from_files = parse(tag, json),
             DIRECTORY => self.directory = parse(tag, json),
             AGREED => self.agreed = parse(tag, json),
-            HOLD => self.hold = parse(tag, json) == Some(true),
             BASE => self.base = parse(tag, json),
             ALERTS => self.alerts = parse(tag, json),
-            RESTORE => self.ends_restore = parse(tag, json),
             BACKUP => self.backup_version = parse(tag, json),
             _ => {
                 self.unknown_fields.push(SEPARATOR);

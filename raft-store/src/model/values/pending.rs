@@ -37,6 +37,12 @@ pub struct PendingChange {
     /// Whether it applies files from version control.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_files: Option<bool>,
+    /// Whether it may take a flag from a service that reads it. Otherwise it waits. Needs feature level 16.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remove_in_use: bool,
+    /// Whether it may delete stored events or history. Otherwise it waits. Needs feature level 16.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete_data: bool,
     /// The name of the directory that has those files, if `pennon sync` made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,

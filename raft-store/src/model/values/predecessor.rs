@@ -44,7 +44,8 @@ pub struct LostKillSwitch {
     pub flag: String,
     /// Who disabled it, when and why.
     pub record: String,
-    /// Whether it was held.
+    /// Unused. Release 0.7.0 cannot read the record without it.
+    #[serde(default)]
     pub hold: bool,
     /// This cluster's version at the first report.
     pub reported_at: u64,

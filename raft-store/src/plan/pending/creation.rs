@@ -10,11 +10,13 @@ use super::{Decision, Transition, invalid, members, salts};
 use crate::legacy::pending::Generation;
 use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::course;
+use crate::model::level;
 use crate::model::values::{
     Approver, Metric, MetricKind, PendingOp, PendingScope, PendingState, Ramp, StoredValue,
 };
 use crate::plan::approvals::{Approved, parsed};
 use crate::plan::forecast::Forecast;
+use crate::plan::visibility;
 use crate::plan::{DraftBatch, Refused, flag_of, rule_shares};
 
 /// The open changes of one object at most, which bounds the work of a kill switch.
@@ -23,6 +25,9 @@ const PER_OBJECT_MAX: usize = 100;
 impl Transition<'_> {
     pub(super) fn create(mut self) -> Decision {
         self.change.check().map_err(invalid)?;
+        if self.change.remove_in_use || self.change.delete_data {
+            level::check(level::FEATURE_LEVEL, self.draft.machine.level())?;
+        }
         let (machine, objects) = (&self.draft.machine, Vec::from_iter(self.change.objects()));
         for (write, object) in self.change.writes.iter_mut().zip(&objects) {
             // The author of a policy may name the value that it will have by then.
@@ -34,6 +39,14 @@ impl Transition<'_> {
                 write.before = members::base(Forecast { machine, object }, write);
             } else if write.is_bound() && !has_base && !is_first {
                 write.before = parsed(machine.object(object).map(|found| &*found.value));
+            }
+            if object.kind() == Kind::Flag && write.op == PendingOp::Put {
+                // So that its review shows what will be stored.
+                let completed =
+                    visibility::completed(machine, object, &write.value.to_string(), false);
+                if let Some(text) = completed {
+                    write.value = parsed(Some(&text));
+                }
             }
             write.only_targets = write.changes_only_targets();
             if machine.pending_on(object).count() >= PER_OBJECT_MAX {

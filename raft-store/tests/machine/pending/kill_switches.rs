@@ -4,24 +4,22 @@ use pennon_raft_store::command::Kind;
 
 use super::*;
 
-const HOLDS: &str = r#"{"hold_disables":true}"#;
-
 #[test]
 fn a_record_is_written_only_by_disables_and_enables() {
-    let mut cluster = cluster(HOLDS);
+    let mut cluster = cluster("{}");
     cluster.written(vec![put(policy("f"), DISABLED)]);
     assert_eq!(cluster.machine.kill_switch(&policy("f")), None);
     let version = cluster.written(vec![switch("f", false)]);
     let record = cluster.machine.kill_switch(&policy("f")).unwrap();
-    assert_eq!((record.version, record.hold), (version.get(), true));
+    assert_eq!(record.version, version.get());
     cluster.refused(vec![delete(policy("f").sibling(Kind::KillSwitch))]);
     cluster.written(vec![switch("f", true)]);
     assert_eq!(cluster.machine.kill_switch(&policy("f")), None);
 }
 
 #[test]
-fn only_an_enable_that_is_scheduled_after_a_hold_lifts_it() {
-    let mut cluster = cluster(HOLDS);
+fn only_an_enable_that_is_scheduled_after_a_kill_switch_lifts_it() {
+    let mut cluster = cluster("{}");
     cluster.set(DISABLED);
     let earlier = cluster.schedule(1, switch("f", true));
     cluster.written(vec![switch("f", false)]);

@@ -121,11 +121,9 @@ pub struct EnvironmentFields {
     /// Require another person's approval for changes
     #[arg(long, value_name = "BOOL")]
     require_approval: Option<bool>,
-    /// Make every disable a hold, which only pennon flag enable lifts
-    #[arg(long, value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL", hide = true)]
     hold_disables: Option<bool>,
-    /// Refuse to archive, delete or retype a flag that was read here within 24 hours
-    #[arg(long, value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL", hide = true)]
     protect_read_flags: Option<bool>,
     /// Let clients evaluate proposed changes for live reviews [default: true]
     #[arg(long, value_name = "BOOL")]
@@ -151,8 +149,7 @@ impl EnvironmentFields {
         let protected = self.protected.or(self.always_confirm.filter(|asks| *asks));
         let given = json!({
             "name": self.name, "description": self.description, "protected": protected,
-            "require_approval": self.require_approval, "hold_disables": self.hold_disables,
-            "protect_read_flags": self.protect_read_flags, "staleness_bound_ms": bound_ms,
+            "require_approval": self.require_approval, "staleness_bound_ms": bound_ms,
             "live_review": self.live_review, "always_confirm": self.always_confirm,
         });
         set_given(&mut value, &given);

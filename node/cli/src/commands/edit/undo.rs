@@ -22,8 +22,7 @@ pub struct UndoCommand {
     /// Only the objects in this environment. With --since, the default is PENNON_ENV
     #[arg(short, long)]
     env: Option<String>,
-    /// Also lift the kill switches that came later, except holds
-    #[arg(long)]
+    #[arg(long, hide = true)]
     force: bool,
     /// Undo all changes to the environment's policies and segments after this time or version, such as 2h. Kill switches stay
     #[arg(long, value_name = "TIME", value_parser = past_time, conflicts_with_all = ["version", "key", "force"])]
@@ -61,20 +60,11 @@ impl UndoCommand {
             let undo = build!(UndoEdit {
                 version,
                 key: self.key,
-                environment: self.env,
-                force: self.force.then_some(true)
+                environment: self.env
             });
             let request = build!(PreviewRequest { undo: Some(undo) });
-            let saved = self
-                .review
-                .save(context, request, &format!("undo version {version}"))
-                .await;
-            return saved.map_err(
-                |failure| match failure.is(Code::KillSwitch) && !self.force {
-                    true => failure.hint("Unless it is held, --force lifts it too."),
-                    false => failure,
-                },
-            );
+            let summary = format!("undo version {version}");
+            return self.review.save(context, request, &summary).await;
         };
         let version = since.parse().ok();
         let summary = match version {

@@ -77,7 +77,8 @@ impl Export {
         }
         // A failed export must not replace an earlier one.
         let partial = file.with_added_extension("partial");
-        let new = Replacement::new(file, &partial).map_err(unwritable)?;
+        // Events have subject keys.
+        let new = Replacement::private(file, &partial).map_err(unwritable)?;
         let written = self.write(context, new.file().try_clone()?).await?;
         new.commit()?;
         Ok(written)

@@ -71,8 +71,11 @@ pub struct CreateCommand {
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
 
-    /// Hide the flag from browser tokens
+    /// Show the flag to browser tokens, and so to every visitor of a page
     #[arg(long)]
+    browser: bool,
+
+    #[arg(long, hide = true, conflicts_with = "browser")]
     server_only: bool,
 
     #[command(flatten)]
@@ -143,10 +146,12 @@ impl CreateCommand {
             description: self.description.clone().unwrap_or_default(),
             tags: self.tags.clone(),
             schema: read_schema(self.schema.as_deref().unwrap_or_default())?,
-            server_only: self.server_only
+            server_only: !self.browser
         });
         self.labels.apply(&mut flag);
-        Ok(flag.to_json())
+        let mut value = flag.to_json();
+        pennon_editing::visibility::spell_out(&mut value);
+        Ok(value)
     }
 }
 
@@ -198,6 +203,7 @@ mod tests {
             schema: None,
             description: None,
             tags: vec!["t".into()],
+            browser: false,
             server_only: false,
             labels: LabelArgs::default(),
             why: WriteArgs::default(),

@@ -137,7 +137,7 @@ impl RevertCommand {
             Some(version) => Expected::At(version),
             None => write::current(context, place).await?,
         };
-        let Undone { value, kill_switch } = match undone_policy(context, place, self.to).await? {
+        let Undone { value, kill_switch } = match undone(context, place, self.to).await? {
             Some(undone) => undone,
             None => Undone {
                 value: then.value.unwrap_or_default(),
@@ -179,16 +179,16 @@ struct Undone {
     kill_switch: Option<Change>,
 }
 
-/// What the node brings back of a policy. `None` for another object, which is written as it was.
-async fn undone_policy(
+/// What the node brings back of a flag or a policy. `None` for another object, which is written as it was.
+async fn undone(
     context: &CliContext,
     place: &ObjectName,
     version: Version,
 ) -> Result<Option<Undone>, Failure> {
-    let (Ok(Kind::Policy), Some(environment)) = (place.kind.parse(), place.environment.clone())
-    else {
+    if !matches!(place.kind.parse(), Ok(Kind::Policy | Kind::Flag)) {
         return Ok(None);
-    };
+    }
+    let environment = place.environment.clone().unwrap_or_default();
     let undo_to = Some(build!(UndoToEdit {
         environment,
         flag: place.key.clone(),

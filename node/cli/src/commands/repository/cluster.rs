@@ -28,6 +28,8 @@ const PAGE: u32 = 50;
 /// The source configuration of a cluster, but for its tokens.
 pub(super) struct Cluster {
     pub(super) id: String,
+    /// The version that the cluster had before it was read.
+    pub(super) version: Version,
     pub(super) objects: BTreeMap<ObjectId, Held>,
     /// By policy.
     pub(super) kill_switches: BTreeMap<ObjectId, KillSwitch>,
@@ -46,6 +48,7 @@ impl Cluster {
         let status = context.admin.cluster().await?;
         let mut cluster = Cluster {
             id: status.cluster_id,
+            version: status.version,
             objects: BTreeMap::new(),
             kill_switches: BTreeMap::new(),
         };
@@ -89,6 +92,17 @@ impl Cluster {
                     .environment()
                     .is_none_or(|key| key.as_str() != &*name),
             });
+        }
+    }
+
+    /// Writes the visibility into every definition, so that its file means the same in any cluster.
+    pub(super) fn spell_out_visibility(&mut self) {
+        for (object, held) in &mut self.objects {
+            if object.kind() == Kind::Flag {
+                let mut value = held.value.value();
+                pennon_editing::visibility::spell_out(&mut value);
+                held.value = value.into();
+            }
         }
     }
 

@@ -10,7 +10,8 @@ use std::path::Path;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_editing::edits::files::{Applier, Past};
-use pennon_raft_store::command::ObjectId;
+use pennon_editing::visibility;
+use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Held, past_of};
@@ -40,6 +41,7 @@ pub(super) async fn export_to(
     let mut files = Files::before_export(root)?;
     let mut cluster = Cluster::read(context, &files).await?;
     cluster.leave_out_previews(&files);
+    cluster.spell_out_visibility();
     let name = name.or(files.exported.name.clone());
     if !files.objects.is_empty() && records::has_any(context, mirror::NAME).await? {
         return report(
@@ -120,7 +122,7 @@ pub(super) async fn export_to(
     };
     write(root, &files, &steps, &from)?;
     for (policy, record) in &cluster.kill_switches {
-        if steps.contains_key(policy) && !record.hold {
+        if steps.contains_key(policy) {
             let text = format!(
                 "note: an edit of its file can now enable the {policy}, which was {record}"
             );
@@ -162,6 +164,13 @@ async fn fate(
         (None, held) => return Ok((held.map_or(Step::Stay, saved), Word::Nothing)),
     };
     let version = cluster.file_version(object, held);
+    if object.kind() == Kind::Flag && file.value != held.value {
+        let mut completed = file.value.value();
+        visibility::complete(&mut completed, &held.value.value());
+        if completed == held.value.value() {
+            return Ok((saved(held), Word::Nothing));
+        }
+    }
     match (file.value == held.value, file.version == version) {
         (true, true) => return Ok((Step::Stay, Word::Nothing)),
         // The file now knows a kill switch, so it counts as written.
@@ -229,10 +238,12 @@ fn gone(past: Result<Past, Failure>, file: &File, force: bool) -> Result<(Step, 
         past => past?,
     };
     let mine = file.value.value();
-    let was_stored = past
-        .changes
-        .iter()
-        .any(|change| change.before.value() == Some(&mine));
+    let was_stored = past.changes.iter().any(|change| {
+        change
+            .before
+            .value()
+            .is_some_and(|stored| visibility::is_file_of(&mine, stored))
+    });
     Ok(match past.changes.first() {
         _ if past.recorded() == Some(&mine) => (Step::Remove, Word::Nothing),
         _ if past.recorded() == Some(&Value::Null) && !force => (Step::Stay, Word::Own),

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use pennon_client::Version;
 use pennon_client::api::{ImportReport, ops};
 use pennon_editing::edits::import::{
     Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write,
@@ -73,7 +72,7 @@ pub struct ImportCommand {
     /// Write files for pennon apply, without contacting a cluster
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Overwrite local edits, kill switches that are not held, and the objects of other sources
+    /// Overwrite local edits and the objects of other sources. Kill switches stay
     #[arg(long)]
     force: bool,
     /// Do not ask for confirmation
@@ -84,7 +83,7 @@ pub struct ImportCommand {
 }
 
 impl ImportCommand {
-    pub async fn run(mut self, context: &CliContext) -> Result<(), Failure> {
+    pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let mut import = self.read()?;
         let files = match &self.out {
             Some(root) if root.join("environments").exists() || root.join("flags").exists() => {
@@ -96,7 +95,6 @@ impl ImportCommand {
             Some(_) => in_files(&files, &import),
             None => in_cluster(context, &import).await?,
         };
-        self.why = self.why.with_base(import.base().and_then(Version::new));
         let mut plan = import.plan(&existing);
         let reasons = [import.switch_reason(), import.reason()];
         drop((existing, import));

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use pennon_client::api::{Change, ops};
+use pennon_client::api::Change;
 use pennon_editing::compact::Compact;
 use pennon_editing::present::named;
-use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::values::AppliedFile;
@@ -30,12 +29,7 @@ pub(super) const NAME: &str = "pennon.dev";
 const DEPTH_MAX: usize = 8;
 
 /// The settings of an environment that protect a shared cluster.
-const SAFEGUARDS: [&str; 4] = [
-    "protected",
-    "require_approval",
-    "hold_disables",
-    "protect_read_flags",
-];
+const SAFEGUARDS: [&str; 2] = ["protected", "require_approval"];
 
 /// When each file was last saved, and its size. The paths are within the directory.
 #[derive(Default, PartialEq)]
@@ -150,53 +144,25 @@ impl Mirror {
                 || is_saved(object)
                 || object.kind() == Kind::Policy && is_saved(&object.sibling(Kind::Flag))
         };
-        let mut written = BTreeSet::new();
-        loop {
-            let cluster = Cluster::read(context, &files).await?;
-            let writes =
-                Vec::from_iter(overrides(&files, &cluster).filter(|write| is_due(write.object)));
-            let changed = Vec::from_iter(writes.iter().map(|write| write.object.clone()));
-            written.extend(changed.iter().cloned());
-            if changed.is_empty() {
-                break;
-            }
-            let why = WriteArgs::default().or("loaded by pennon dev".into());
-            let failure = match ChangeSets::new(writes).post(context, &why, false).await {
-                Ok(posted) => {
-                    let places = posted
-                        .written
-                        .warnings
-                        .into_iter()
-                        .map(|warning| located(warning, &changed, &files));
-                    for warning in places {
-                        context
-                            .terminal
-                            .note(format!("warning: {}", describe(&warning)));
-                    }
-                    break;
-                }
-                Err(failure) => failure,
-            };
-            let held = changed.iter().find(|object| {
-                cluster
-                    .kill_switches
-                    .get(*object)
-                    .is_some_and(|record| record.hold)
-            });
-            match held.and_then(|policy| Some((policy.environment()?, policy.key()))) {
-                // Only an explicit enable lifts a hold.
-                Some((environment, flag)) if failure.is(Code::KillSwitch) => {
-                    context
-                        .call(ops::EnableFlag::new(environment.as_str(), flag))
-                        .await?;
-                }
-                _ => {
-                    let path = |object| Some(self.root.join(&files.objects.get(object)?.path));
-                    return Err(super::plan::with_paths(
-                        failure,
-                        &Vec::from_iter(changed.iter().map(|object| (object, path(object)))),
-                    ));
-                }
+        let cluster = Cluster::read(context, &files).await?;
+        let writes =
+            Vec::from_iter(overrides(&files, &cluster).filter(|write| is_due(write.object)));
+        let changed = Vec::from_iter(writes.iter().map(|write| write.object.clone()));
+        if !changed.is_empty() {
+            // Saving a file is the developer's word, also on a kill switch, a flag in use and stored data.
+            let mut why = WriteArgs::default().or("loaded by pennon dev".into());
+            (why.base, why.remove_in_use, why.delete_data) = (Some(cluster.version), true, true);
+            let posted = ChangeSets::new(writes).post(context, &why, false).await;
+            let posted = posted.map_err(|failure| {
+                let path = |object| Some(self.root.join(&files.objects.get(object)?.path));
+                let paths = Vec::from_iter(changed.iter().map(|object| (object, path(object))));
+                super::plan::with_paths(failure, &paths)
+            })?;
+            for warning in posted.written.warnings {
+                let warning = located(warning, &changed, &files);
+                context
+                    .terminal
+                    .note(format!("warning: {}", describe(&warning)));
             }
         }
         let environments = files
@@ -210,7 +176,7 @@ impl Mirror {
         records::seed(context, &records::by_object(records.collect())?).await?;
         self.loaded = stamps;
         self.save_record()?;
-        Ok(Vec::from_iter(written))
+        Ok(changed)
     }
 }
 
@@ -303,6 +269,12 @@ fn write<'a>(object: &'a ObjectId, files: &Files, cluster: &Cluster) -> Option<W
     let before = held.map(|held| held.value.clone());
     let after = files.objects.get(object).map(|file| match object.kind() {
         Kind::Environment => without_safeguards(&file.value),
+        Kind::Flag => {
+            let mut value = file.value.value();
+            let stored = before.as_ref().map(Compact::value).unwrap_or_default();
+            pennon_editing::visibility::complete_file(&mut value, &stored, file.version > 0);
+            value.into()
+        }
         _ => file.value.clone(),
     });
     (before != after).then(|| Write {

@@ -36,6 +36,8 @@ pub(super) struct Plan {
     pub(super) kept: Vec<String>,
     /// The edits in the files that are left out, most of them also in `kept`.
     pub(super) not_applied: Vec<String>,
+    /// Why `sync` leaves files for a later run.
+    pub(super) left: Vec<Warning>,
     /// How many of those, from the first, only say that a folder without files is left alone.
     undeclared: usize,
     /// The version up to which the writes may lift kill switches.
@@ -69,8 +71,12 @@ impl Plan {
         self.same += planned.same;
         self.without_file.extend(ids(&planned.without_file)?);
         self.kept.extend(planned.kept);
+        self.left.extend(planned.left.unwrap_or_default());
         // The first part is the oldest, and a later kill switch may concern it.
-        self.base.get_or_insert(planned.base);
+        self.base = Some(
+            self.base
+                .map_or(planned.base, |base| base.min(planned.base)),
+        );
         self.records.extend(records::by_object(planned.records)?);
         match &planned.selected {
             Some(selected) => self.files.extend(ids(selected)?),

@@ -25,6 +25,7 @@ Examples:
 
 Applies what the files have changed since the last run, and keeps all other changes in the cluster.
 It writes all of that or nothing. If both have changed the same part, it exits with 4.
+It leaves a file that would take a flag from a service or delete stored data, and then exits with 7.
 The directory needs a name, which pennon export --name writes.")]
 pub struct SyncCommand {
     #[command(flatten)]
@@ -64,7 +65,15 @@ pub async fn sync(command: SyncCommand, context: CliContext) -> Result<(), Failu
         atomic: true,
         markdown: command.markdown,
     };
-    run(&context, &mut plan, &options, conflict).await
+    run(&context, &mut plan, &options, conflict).await?;
+    if plan.left.is_empty() {
+        return Ok(());
+    }
+    let outcome = match options.why.is_dry_run() {
+        true => "some files would be left for a later run",
+        false => "any other files were applied, but some are left for a later run",
+    };
+    Err(Failure::of_losses(outcome, &plan.left).with_exit(Exit::CheckFailed))
 }
 
 impl SyncCommand {
@@ -77,6 +86,8 @@ impl SyncCommand {
             directory: name.into(),
             cluster: files.exported.cluster.clone(),
             prune: Some(self.prune),
+            remove_in_use: self.why.remove_in_use.then_some(true),
+            delete_data: self.why.delete_data.then_some(true),
             project: self.project.clone()
         });
         let planned = Merge::new(context, &files, options).whole().await?;

@@ -69,6 +69,7 @@ impl<O: WriteOperation + Clone> Proposal<'_, O> {
         context: &CliContext,
         why: &WriteArgs,
     ) -> Result<WriteArgs, Failure> {
+        why.check_losses(self.preview)?;
         scope::of_review(&context.terminal, self.preview);
         match self.output {
             Output::Result if context.terminal.is_table() => {

@@ -306,18 +306,18 @@ export const definition = async (page, key) => {
       hint('Shared by all environments.'),
       row(field('Description', flag, 'description'), tagsField(flag)),
       ownershipFields(flag, flags),
+      explained(
+        checkbox('Show to browsers', flag.server_only !== true, (on) => {
+          flag.server_only = !on;
+        }),
+        'Web pages can read the flag, so every visitor can see its key and value.',
+      ),
       folded(
         'More options',
-        setsAny(flag, ['track', 'server_only']),
-        row(
-          explained(
-            option('Record exposures outside experiments', flag, 'track'),
-            'An exposure records which subject got which variant.',
-          ),
-          explained(
-            option('Server-only: hide from browser tokens', flag, 'server_only'),
-            'For flags whose key or value web pages must not see.',
-          ),
+        setsAny(flag, ['track']),
+        explained(
+          option('Record exposures outside experiments', flag, 'track'),
+          'An exposure records which subject got which variant.',
         ),
       ),
     );
@@ -337,7 +337,7 @@ export const definition = async (page, key) => {
     );
     return key === '+' ? [details, variants] : [variants, details];
   };
-  return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, fields, {
+  return editor(page, { kind: 'flag', key }, { ...start('boolean'), project, server_only: true }, fields, {
     followers: (before, after) => variantRenames(page, key, before, after),
   });
 };

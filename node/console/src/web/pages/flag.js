@@ -418,7 +418,7 @@ export async function flagPage(page, key, tab) {
     live(page, () =>
       hint(
         badge(now().value.type),
-        now().value.server_only && badge('server-only', 'warn'),
+        !now().value.server_only && badge('browser', 'warn'),
         withLinks(now().value.description),
       ),
     ),

@@ -129,7 +129,7 @@ function nameCell(page, { key, value }, checkbox, mentions) {
       h(
         'div',
         { class: 'about', title: value.description },
-        value.server_only && badge('server-only', 'warn'),
+        !value.server_only && badge('browser'),
         isOverdue && badge('overdue', 'warn'),
         value.description,
         ' ',

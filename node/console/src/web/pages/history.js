@@ -171,7 +171,7 @@ function entry(page, lines, isWhole, scope) {
   const [
     { updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride },
   ] = lines;
-  // A hold has a line beside that of its policy, and so has the rollout that takes a step.
+  // A kill switch can have a line beside that of its policy, and so has the rollout that takes a step.
   const more =
     new Set(
       lines

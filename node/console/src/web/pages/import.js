@@ -29,7 +29,7 @@ const SDKS = {
 /** @type {Record<string, string>} */
 const TONES = { exact: 'yes', approximated: 'warn', pruned: '' };
 
-/** On screen, only a kill switch is "held". @param {string} status */
+/** @param {string} status */
 const statusWord = (status) => (status === 'held' ? 'blocked' : status);
 
 /** `3 flags: 2 exact, 1 refused`. @type {(results: ImportedObject[], kind: string) => string} */
@@ -224,7 +224,7 @@ function importForm(page, { values, upload, reset, release }, flags) {
     ),
     row(
       option('Prune: remove what the vendor dropped', values, 'prune'),
-      option('Force: overwrite local edits, kill switches and other sources', values, 'force'),
+      option('Force: overwrite local edits and other sources', values, 'force'),
     ),
     row(submit('Preview'), button('Discard', reset)),
   );

@@ -55,8 +55,6 @@ const KINDS = {
       ' ',
       value.protected && badge('protected', 'warn'),
       value.require_approval && badge('approval', 'warn'),
-      value.hold_disables && badge('holds disables', 'warn'),
-      value.protect_read_flags && badge('protects flags in use', 'warn'),
       value.live_review === false && badge('no live review'),
       value.preview && badge('preview'),
     ],
@@ -69,8 +67,6 @@ const KINDS = {
       'protected',
       'always_confirm',
       'require_approval',
-      'hold_disables',
-      'protect_read_flags',
       'live_review',
       'staleness_bound_ms',
     ],
@@ -83,14 +79,6 @@ const KINDS = {
       explained(
         option('Require approval', value, 'require_approval'),
         'Another person approves changes, except turning a flag off.',
-      ),
-      explained(
-        option('Hold every disable', value, 'hold_disables'),
-        'A flag that is turned off stays off until someone turns it on.',
-      ),
-      explained(
-        option('Protect flags in use', value, 'protect_read_flags'),
-        'Refuses to archive or delete a flag that clients still read.',
       ),
       explained(
         checkbox('Live review', value.live_review !== false, (on) => {

@@ -7,7 +7,7 @@ import { ABSENT_STATES } from '../receipts.js';
 import { mayEdit } from '../session.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
 import { actorName, authorNames, quotedReason } from '../ui/authors.js';
-import { button } from '../ui/controls.js';
+import { form } from '../ui/controls.js';
 import {
   actionLink,
   concernList,
@@ -26,7 +26,7 @@ import {
   watch,
 } from '../ui/layout.js';
 import { rolloutView } from '../ui/ramp.js';
-import { turnOn } from '../ui/switch.js';
+import { review } from '../ui/review.js';
 import { affectsFlags, changeList } from './history.js';
 /** @import { ClientList, KillSwitch } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
@@ -40,6 +40,8 @@ const CHANGES_MAX = 12;
 const CLIENTS_EVERY_MS = 5000;
 /** How long a rollback or a disable needs attention. */
 const RECENT_MS = 86_400_000;
+/** Of the flags of one disable. */
+const NAMED_MAX = 3;
 
 /** The flag of a pending change, if it changes only one. @param {Entry} entry */
 function flagOf({ value: { writes } }) {
@@ -120,7 +122,7 @@ const isUndelivered = (version, clients) =>
 function needsAttention({ key, value }, flags, clients) {
   if (isUndelivered(value.version, clients)) return true;
   if (flags.get(key)?.value.archived) return false;
-  return value.hold || Number(value.at_ms) > Date.now() - RECENT_MS;
+  return Number(value.at_ms) > Date.now() - RECENT_MS;
 }
 
 /** How many of the clients that evaluate locally have a version. @param {ClientList} clients @param {number} version */
@@ -146,29 +148,40 @@ function receiptText(clients, version) {
   );
 }
 
-/** @param {Page} page @param {Item<KillSwitch>} record @param {Map<string, Item>} flags @param {ClientList} [clients] @returns {Concern} */
-function killSwitchConcern(
-  page,
-  { key, value: { by, at_ms: at, reason, hold, version } },
-  flags,
-  clients,
-) {
-  const turnOnButton =
-    mayEdit(page.env, flags.get(key)?.value.project) &&
-    button('Turn on', () => turnOn(page, page.env, key), { 'aria-label': `Turn on ${key}` });
+/** The version of the disable that a record is of. @param {Item<KillSwitch>} record */
+const disableOf = ({ value }) => value.replaced?.version ?? value.version;
+
+/** One disable, with the records of its flags. @param {Page} page @param {Item<KillSwitch>[]} records @param {Map<string, Item>} flags @param {ClientList} [clients] @returns {Concern} */
+function killSwitchConcern(page, records, flags, clients) {
+  const [first] = records;
+  const { by, at_ms: at, reason } = first.value;
+  const version = Math.max(...records.map(({ value }) => value.version));
+  const keys = records.map(({ key }) => key);
+  const only = keys.length === 1 ? first.key : undefined;
+  const what = only ?? counted(keys.length, 'flag');
+  const undo = { version: disableOf(first), key: only, environment: page.env };
+  const undoButton =
+    keys.every((key) => mayEdit(page.env, flags.get(key)?.value.project)) &&
+    form(
+      () => review(page, `Undo turning off ${what} in ${page.env}?`, { undo }, { label: 'Undo' }),
+      h('button', { 'aria-label': `Undo turning off ${what}` }, 'Undo'),
+    );
+  const more = keys.length > NAMED_MAX ? ` and ${keys.length - NAMED_MAX} more` : '';
   return {
-    flag: key,
-    label: hold ? 'Held off' : 'Turned off',
+    flag: only,
+    label: 'Turned off',
     tone: 'no',
-    sentence: hold ? 'It stays off until someone turns it on.' : 'It is off for everyone.',
+    sentence: only
+      ? 'It is off for everyone.'
+      : `${what} are off for everyone: ${keys.slice(0, NAMED_MAX).join(', ')}${more}.`,
     note: clients && receiptText(clients, version),
     by: `By ${actorName(by)}`,
     at: new Date(Number(at)).toISOString(),
     reason: quotedReason(reason),
     // While a client still serves the feature, that comes first.
     action: isUndelivered(version, clients)
-      ? actionLink('See clients', page.link('flags', key, 'delivery'))
-      : turnOnButton,
+      ? actionLink('See clients', page.link('flags', first.key, 'delivery'))
+      : undoButton,
   };
 }
 
@@ -180,11 +193,14 @@ function followKillSwitches(page, flags, report) {
     (page.result?.items ?? [])
       .filter((one) => needsAttention(one, flags, clients))
       .sort((a, b) => b.value.version - a.value.version);
+  // One version can hold the disables of several people.
+  const disables = () =>
+    Map.groupBy(records(), (one) => JSON.stringify([disableOf(one), one.value.by, one.value.reason]));
   const update = () =>
     report(
       page.error
         ? [unknownConcern('kill switches', page.error)]
-        : records().map((one) => killSwitchConcern(page, one, flags, clients)),
+        : [...disables().values()].map((own) => killSwitchConcern(page, own, flags, clients)),
     );
   poll(
     page.signal,

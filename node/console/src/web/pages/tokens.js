@@ -83,7 +83,10 @@ const rolesOf = ({ kind, roles, limited_roles: limited }) => {
 
 /** @param {{environments?: string[]}} token */
 const scopeOf = ({ environments = ['*'] }) =>
-  environments.includes('*') ? 'all environments' : environments.join(', ');
+  environments.includes('*') ? 'all environments' : environments.join(', ') || 'none';
+
+/** Only the node knows: this tab may hold a secret whose creation never happened. */
+const isOpenCluster = async () => (await api.ask(api.path('session'))).id.startsWith('name/');
 
 /** @param {TokenForm} values */
 async function create(values) {
@@ -105,9 +108,7 @@ async function create(values) {
     rate_limit: rateLimit,
     expires_at: days ? new Date(Date.now() + days * 86_400_000).toISOString() : undefined,
   };
-  // The first token is needed from the moment it exists, even to retry its own creation.
-  const isFirst = !api.token.get();
-  if (isFirst) api.token.set(secret);
+  const isFirst = await isOpenCluster();
   const written = await change({
     title: 'Create this token?',
     about: [
@@ -120,8 +121,11 @@ async function create(values) {
     label: 'Create',
     request: { method: 'PUT', where: api.path('tokens', id), text: JSON.stringify(token), at: 0 },
     environments: [],
+    // The first token is needed from the moment it exists, even to retry its own creation.
+    sending: () => isFirst && api.token.set(secret),
   });
-  if (isFirst && !written) api.token.forget();
+  // After an unknown outcome, the secret may be the only way in.
+  if (isFirst && !written && (await isOpenCluster())) api.token.forget();
   return written;
 }
 

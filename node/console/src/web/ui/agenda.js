@@ -50,7 +50,7 @@ export function pendingTitle({ title, short_title: short }, change, scope = {}) 
 export const isAtCanary = ({ rollout, step }) =>
   withPlainNumbers(rollout?.steps ?? [])[step - 1] === 0;
 
-/** A state or event. On screen, only a kill switch is "held". @param {string} name */
+/** A state or event. @param {string} name */
 export const words = (name) => (name === 'held' ? 'waiting' : name.replace('_', ' '));
 
 /** @param {number} ms */

@@ -111,6 +111,7 @@ async function turnOnAll(page, flags, keys) {
             object: { kind: 'policy', environment: page.env, key },
             base,
             value: { ...base, enabled: true },
+            enables: true,
           },
         ]
       : [];

@@ -46,8 +46,8 @@ export const variantOptions = (flag) =>
   Object.keys(flag?.variants ?? {}).map((name) => [name, variantLabel(flag, name)]);
 
 /** Who turned a flag off, when and why. @param {NonNullable<FlagDescription['turned_off']>} record */
-const turnedOffText = ({ by, at, reason, held }) =>
-  `Turned off${held ? ' and held' : ''} by ${actorName(by)} on ${shortTime(at)}${reason ? `: ${reason}` : '.'}`;
+const turnedOffText = ({ by, at, reason }) =>
+  `Turned off by ${actorName(by)} on ${shortTime(at)}${reason ? `: ${reason}` : '.'}`;
 
 /** @type {(described: Pick<FlagDescription, 'turned_off'>) => unknown} */
 export const killSwitch = ({ turned_off: record }) =>

@@ -17,7 +17,7 @@ import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { MoveButton } from './movers.js' */
 /** @import { MenuItem } from './menu.js' */
 
-/** @typedef {{title: string, label: string, lead?: unknown, about?: unknown, at?: number, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean, movesFrom?: number}} Action */
+/** @typedef {{title: string, label: string, lead?: unknown, about?: unknown, at?: number, body?: unknown, query?: api.Query, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean, movesFrom?: number}} Action */
 
 /** The diffs of further objects are one click away. */
 const DIFFS_MAX = 8;
@@ -71,7 +71,7 @@ function beforeAndAfter(page, edit) {
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {Map<string, Item>} flags @param {unknown} [live] @param {unknown} [tester] @param {MoveButton} [moveButton] */
 export function presented(
-  { summary, warnings, diffs, movers, effects_total: total, allowed, needs_approval, remaining },
+  { summary, warnings, diffs, movers, effects_total: total, allowed, needs_approval, remaining, losses },
   flags,
   live,
   tester,
@@ -105,7 +105,7 @@ export function presented(
     total > 0 && live,
     tester && h('details', null, h('summary', null, 'Test one subject'), tester),
   ];
-  return { lead, view, allowed, needs_approval };
+  return { lead, view, allowed, needs_approval, losses };
 }
 
 /** @type {(page: Page, closed: AbortSignal, request: api.Request, preview: Preview) => HTMLElement | false} */

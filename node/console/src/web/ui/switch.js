@@ -4,7 +4,7 @@
 import { path } from '../api.js';
 import { h } from '../dom.js';
 import { mayDisable, mayEdit, roleWords } from '../session.js';
-import { button, checkbox } from './controls.js';
+import { button } from './controls.js';
 import { continueFirstDraft, unsavedNotice } from './draft.js';
 import { act, reviewItem } from './review.js';
 import { variantView } from './subject.js';
@@ -16,27 +16,8 @@ export const STAYS_HIDDEN =
   'An archived flag stays hidden from clients, even if it is turned on, until you restore it.';
 
 /** Opens the dialog of a `:disable` route. @type {(page: Page, env: string, where: string, plan: Omit<Action, 'label'>) => ReturnType<typeof act>} */
-export const turnOff = (page, env, where, plan) => {
-  /** @type {{hold?: boolean}} */
-  const query = {};
-  const isAlwaysHeld = page.environments.get(env)?.value.hold_disables;
-  const fields = checkbox(
-    'Hold: only an explicit enable turns it on again',
-    isAlwaysHeld,
-    (on) => {
-      query.hold = on || undefined;
-    },
-    { disabled: isAlwaysHeld },
-  );
-  return act(page, env, where, {
-    ...plan,
-    query,
-    fields,
-    label: 'Turn off',
-    danger: true,
-    urgent: true,
-  });
-};
+export const turnOff = (page, env, where, plan) =>
+  act(page, env, where, { ...plan, label: 'Turn off', danger: true, urgent: true });
 
 /** Opens the dialog that turns a flag on. @param {Page} page @param {string} env @param {string} key */
 export async function turnOn(page, env, key) {
@@ -61,13 +42,11 @@ export const flagSwitch = (page, env, { key, value }, policies) => {
     () => {
       if (!isOn) return turnOn(page, env, key);
       const off = policies.get(key)?.value.off_variant ?? value.off_variant;
-      const served =
-        value.variants[off] === null
-          ? 'the default in the code'
-          : variantView(off, value.variants[off]);
+      // What replaces the caller's default is for the review to say.
+      const served = value.variants[off] !== null && variantView(off, value.variants[off]);
       return turnOff(page, env, `${where}:disable`, {
         title: `Turn off ${key} in ${env}?`,
-        lead: h('div', { class: 'lead' }, 'All subjects will get ', served, '.'),
+        lead: served && h('div', { class: 'lead' }, 'All subjects will get ', served, '.'),
         about: unsavedNotice(env, key),
         immediate: !mayEdit(env, value.project),
       });

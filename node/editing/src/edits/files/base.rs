@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Past, differing};
 use crate::edits::list;
+use crate::visibility;
 
 pub(super) struct Base<'a> {
     object: &'a ObjectId,
@@ -88,9 +89,11 @@ impl<'a> Base<'a> {
         self.is(&Value::Null)
     }
 
-    /// Whether it is known to equal a file.
+    /// Whether it is known to equal a file, apart from the visibility, which only one of them may spell out.
     pub(super) fn is(&self, file: &Value) -> bool {
-        self.is_complete && differing(&self.fields.clone().into(), file).is_empty()
+        let own = Value::from(self.fields.clone());
+        let mut names = differing(&own, file).into_iter();
+        self.is_complete && names.all(|name| name == visibility::FIELD)
     }
 
     fn replace(&mut self, value: &Value) {

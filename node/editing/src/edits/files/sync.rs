@@ -26,9 +26,10 @@ use crate::compact::Compact;
 use crate::edits::import::keep_record;
 use crate::edits::{EditError, invalid, list};
 use crate::kinds::KindSpec;
+use crate::lint::Objects;
 use crate::present::named;
 use crate::present::words::some_of;
-use crate::stored;
+use crate::{stored, visibility};
 
 const NAMED_MAX: usize = 10;
 
@@ -45,6 +46,37 @@ struct File {
     text: Option<Compact>,
     /// The version of this cluster that it names, or 0.
     version: u64,
+    /// Whether it was exported, from this cluster or another.
+    is_exported: bool,
+}
+
+impl File {
+    fn removed(version: u64) -> Self {
+        Self {
+            text: None,
+            version,
+            is_exported: false,
+        }
+    }
+
+    /// Its value as it would be stored over `current`. Null if it was removed.
+    fn value(&self, object: &ObjectId, current: &Value) -> Value {
+        let mut value = self.text.as_ref().map(Compact::value).unwrap_or_default();
+        if object.kind() == Kind::Flag {
+            visibility::complete_file(&mut value, current, self.is_exported);
+        }
+        value
+    }
+
+    fn differs(&self, object: &ObjectId, current: Option<&Compact>) -> bool {
+        if self.text.as_ref() == current {
+            return false;
+        }
+        let definition = current
+            .filter(|_| object.kind() == Kind::Flag)
+            .map(Compact::value);
+        definition.is_none_or(|current| self.value(object, &current) != current)
+    }
 }
 
 struct Planner<'a> {
@@ -63,10 +95,12 @@ struct Planner<'a> {
     plan: api::SyncPlan,
 }
 
+/// The files of the objects in `left` are not applied and not recorded, so a later run tries them again.
 pub fn plan(
     view: &Machine,
     caller: &Caller,
     request: &api::SyncRequest,
+    left: &BTreeSet<ObjectId>,
     read_past: ReadPast<'_>,
 ) -> Result<api::SyncPlan, EditError> {
     let shared = Shared::read(request)?;
@@ -107,6 +141,7 @@ pub fn plan(
     }
     planner.merge(request.prune == Some(true))?;
     planner.spare_kill_switches();
+    planner.leave(left);
     Ok(planner.finish())
 }
 
@@ -216,6 +251,7 @@ impl Planner<'_> {
             let file = File {
                 text: Some(text),
                 version,
+                is_exported: file.exported_version.is_some(),
             };
             if self.files.insert(object.clone(), file).is_some() {
                 return Err(invalid(format!("the {object} has two files")));
@@ -233,13 +269,7 @@ impl Planner<'_> {
             if records.own.as_ref().is_some_and(AppliedFile::owns) {
                 // It knows the kill switches that its last version knew.
                 let version = records.recorded_version();
-                self.files.insert(
-                    object,
-                    File {
-                        text: None,
-                        version,
-                    },
-                );
+                self.files.insert(object, File::removed(version));
             }
         }
     }
@@ -296,7 +326,7 @@ impl Planner<'_> {
         for (object, file) in std::mem::take(&mut self.files) {
             let stored = self.view.object(&object);
             let current = stored.map(|found| Compact::from_text(found.value.clone()));
-            let mut differs = file.text != current;
+            let mut differs = file.differs(&object, current.as_ref());
             if differs && file.text.is_none() {
                 let mut owners = self.view.owners(&object);
                 owners.retain(|name| Some(*name) != self.directory);
@@ -330,17 +360,18 @@ impl Planner<'_> {
                         false => (self.read_past)(&object, file.version, applier)
                             .map_err(EditError::History)?,
                     };
-                self.merges.insert(
-                    object.clone(),
-                    past.merge(&object, &value, file.version > 0, &current),
-                );
+                let mut merged = past.merge(&object, &value, file.version > 0, &current);
+                if current.is_null() && merged.kept.is_empty() {
+                    merged.value = file.value(&object, &current);
+                }
+                self.merges.insert(object.clone(), merged);
             }
             self.files.insert(object, file);
         }
         Ok(())
     }
 
-    /// Takes out of the merged values what would lift a kill switch that the files do not know, or a hold.
+    /// Takes out of the merged values what would lift a kill switch that the files do not know.
     fn spare_kill_switches(&mut self) {
         let mut policies = BTreeSet::new();
         for object in self.merges.keys() {
@@ -360,7 +391,7 @@ impl Planner<'_> {
             let Some(record) = self
                 .view
                 .kill_switch(&policy)
-                .filter(|one| one.stops(Some(known)))
+                .filter(|one| one.version > known)
             else {
                 continue;
             };
@@ -376,6 +407,26 @@ impl Planner<'_> {
             });
             spare(&record, &mut flag, &mut policy);
             self.merges.extend(objects.into_iter().zip([flag, policy]));
+        }
+    }
+
+    /// Forgets these files, and the removed files of what their objects need. A flag that stays keeps all of its policies.
+    fn leave(&mut self, left: &BTreeSet<ObjectId>) {
+        let mut unvisited = Vec::from_iter(left.iter().cloned());
+        while let Some(object) = unvisited.pop() {
+            self.files.remove(&object);
+            self.merges.remove(&object);
+            let mut needed = stored::used_by(&object, self.view.text(&object).unwrap_or_default());
+            if object.kind() == Kind::Flag {
+                let environments = self.view.environments().cloned();
+                needed.extend(environments.map(|key| ObjectId::policy(key, object.key_arc())));
+            }
+            let is_deleted = |one: &ObjectId| {
+                self.merges
+                    .get(one)
+                    .is_some_and(|merged| merged.value.is_null())
+            };
+            unvisited.extend(needed.into_iter().filter(is_deleted));
         }
     }
 

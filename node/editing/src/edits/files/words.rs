@@ -56,18 +56,18 @@ impl Kept {
             )
         };
         match &self.cause {
-            Cause::KillSwitch(record, _) if record.hold => {
-                format!("Revert the edit, or lift the hold first: {}", enable())
-            }
             _ if is_removed => {
                 "Restore the file, run pennon export and sync that; then remove the file again. \
                 Or delete the object by hand."
                     .into()
             }
-            Cause::KillSwitch(..) => format!(
+            Cause::KillSwitch(..) if self.fields == [ENABLED] => format!(
                 "Revert the edit, run pennon export, and make the edit again. Or lift it by hand: {}",
                 enable()
             ),
+            Cause::KillSwitch(..) => {
+                "Revert the edit, run pennon export, and make the edit again.".into()
+            }
             _ => "To keep the cluster's, revert the edit and run pennon export. \
                 To keep the file's, then make the edit again."
                 .into(),

@@ -183,7 +183,7 @@ pub(super) fn visit_variants(policy: &mut Policy, mut visit: impl FnMut(&mut Str
     targets.chain(&mut policy.off_variant).for_each(visit);
 }
 
-pub(super) fn named_variants(mut policy: Policy) -> BTreeSet<String> {
+pub(crate) fn named_variants(mut policy: Policy) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     visit_variants(&mut policy, |name| {
         names.insert(name.clone());

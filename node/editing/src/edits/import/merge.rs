@@ -196,7 +196,7 @@ impl Planner<'_> {
 
     /// Holds a flag under a kill switch if the vendor's definition would change what it serves.
     fn check_off_value(&self, object: &ObjectId, definition: &Definition) -> Result<(), Verdict> {
-        let (Some(record), Some(mut policy)) = (
+        let (Some(record), Some(policy)) = (
             self.kill_switch(object),
             self.existing.document::<Policy>(object),
         ) else {
@@ -205,12 +205,10 @@ impl Planner<'_> {
         let flag = self.existing.value(&object.sibling(Kind::Flag));
         let flags = [flag.cloned().unwrap_or_default(), definition.flag.to_json()]
             .map(|one| one.to_string());
-        let current = policy.to_json().to_string();
-        policy.off_variant.clone_from(&definition.own_off_variant);
-        let policies = [current, policy.to_json().to_string()];
+        let policy = policy.to_json().to_string();
         match Lift::find(
             flags.each_ref().map(|text| Some(&**text)),
-            policies.each_ref().map(|text| Some(&**text)),
+            [Some(&policy); 2],
         ) {
             Some(_) => Err(Verdict::new(
                 Status::Held,
@@ -318,6 +316,7 @@ impl Planner<'_> {
         });
         let written = self.value_or_null(object);
         let current = Policy::from_stored(&written).unwrap_or_else(|_| vendor.clone());
+        let kill_switch = self.kill_switch(object);
         if let Some(owner) = self.existing.owner(object).filter(|_| current != vendor) {
             let end = if owner.is_rollout() {
                 "finish or cancel"
@@ -334,9 +333,10 @@ impl Planner<'_> {
             return verdict.hold(why.into());
         }
         record.set(SDKS, &sdks);
-        let (mut merged, edited) =
-            merge_fields(&POLICY_FIELDS, &current, &vendor, &mut record, force);
-        let kill_switch = self.kill_switch(object);
+        // Under a kill switch, the off variant waits for the enable.
+        let mut fields = Vec::from(POLICY_FIELDS);
+        fields.retain(|name| *name != "off_variant" || kill_switch.is_none());
+        let (mut merged, edited) = merge_fields(&fields, &current, &vendor, &mut record, force);
         merged.enabled = merge_enabled(current.enabled, vendor.enabled, &mut record, force)
             && kill_switch.is_none();
         if vendor.enabled && !merged.enabled {

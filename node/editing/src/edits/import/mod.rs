@@ -31,6 +31,7 @@ use serde_json::{Value, json};
 
 use self::existing::Elsewhere;
 pub use self::existing::Existing;
+pub(crate) use self::existing::named_variants;
 use self::plan::Verdict;
 pub use self::plan::{Plan, Status, Write};
 use crate::compact::Compact;
@@ -136,11 +137,6 @@ impl Import {
 
     pub fn environment(&self) -> &EnvironmentKey {
         &self.options.environment
-    }
-
-    /// The version up to which its writes may lift kill switches.
-    pub fn base(&self) -> Option<u64> {
-        (!self.options.force).then_some(0)
     }
 
     /// How the audit log's reason for the writes begins. It identifies imports that left no record.
@@ -261,10 +257,10 @@ impl Planner<'_> {
         self.value(object).unwrap_or_default().into_owned()
     }
 
-    /// The kill switch that the import must leave in place. It knows none, because it never writes past one.
+    /// The kill switch that the import must leave in place.
     fn kill_switch(&self, object: &ObjectId) -> Option<KillSwitch> {
         let record = self.existing.kill_switch(object)?;
-        (object.kind() == Kind::Policy && record.stops(self.import.base())).then_some(record)
+        (object.kind() == Kind::Policy).then_some(record)
     }
 
     /// The project of a flag or segment that is created. What is generated for a flag joins that flag's project.
@@ -279,6 +275,10 @@ impl Planner<'_> {
     }
 
     fn put(&mut self, object: ObjectId, mut value: Value, record: &record::Record) {
+        // A new flag is as visible as at the vendor.
+        if object.kind() == Kind::Flag && self.existing.value(&object).is_none() {
+            crate::visibility::spell_out(&mut value);
+        }
         if matches!(object.kind(), Kind::Flag | Kind::Segment)
             && self.existing.value(&object).is_none()
             && let Some(project) = self.project_of_new(object.key())

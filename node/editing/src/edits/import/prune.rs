@@ -79,17 +79,10 @@ impl Planner<'_> {
         if let Some(owner) = self.existing.owner(object) {
             return Some(format!("it is managed by {owner}"));
         }
-        if let Some(record) = self.kill_switch(object) {
-            return Some(format!("it was {record}"));
-        }
         if self.import.options.force {
             return None;
         }
         let (record, value) = (self.base(object), &*self.value(object)?);
-        // Without its policy, applications would get the default in their code, which may be "on".
-        if value["enabled"] == false && !record.has("enabled", &json!(false)) {
-            return Some("it was disabled in Pennon (kill switch)".into());
-        }
         let (fields, current) = match object.kind() {
             Kind::Policy => (
                 &POLICY_FIELDS[..],
@@ -100,8 +93,11 @@ impl Planner<'_> {
                 Segment::from_stored(value).ok()?.to_json(),
             ),
         };
+        // A disable may have chosen the off variant.
+        let is_killed = self.kill_switch(object).is_some();
         let edited = fields
             .iter()
+            .filter(|name| !is_killed || **name != "off_variant")
             .find(|name| !record.has(name, &current[**name]))?;
         Some(format!("edited in Pennon: {edited}"))
     }

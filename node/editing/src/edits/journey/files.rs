@@ -138,7 +138,7 @@ impl Repository {
         if let Some(record) = world
             .machine
             .kill_switch(&object)
-            .filter(|record| record.stops(Some(self.version)))
+            .filter(|record| record.version > self.version)
         {
             let flag = stored::value(&world.machine, &ObjectId::flag(FLAG));
             spare(&record, &mut Merged::unchanged(flag), &mut merged);
@@ -172,7 +172,7 @@ impl Repository {
 
     pub(super) fn apply(&self, world: &mut World, is_forced: bool) -> Option<()> {
         match is_forced {
-            true => self.write(world, &self.file, None),
+            true => self.write(world, &self.file, Some(self.version)),
             false => self.write(world, &self.merge(world).value, Some(self.version)),
         }
     }

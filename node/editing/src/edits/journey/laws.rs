@@ -73,7 +73,6 @@ enum Command {
     Land,
     Enable,
     Disable,
-    Hold,
     Delete,
     /// Writes a whole policy, as files and imports do.
     Put(Variant),
@@ -318,7 +317,7 @@ fn random_command(random: &mut StdRng, variants: usize) -> Command {
         21..26 => Land,
         26..30 => Enable,
         30..32 => Disable,
-        32 => *[Hold, Delete, Put(any)].choose(random).unwrap(),
+        32 => *[Disable, Delete, Put(any)].choose(random).unwrap(),
         33..39 => StartRollout(plan),
         39..44 => Advance,
         44..46 => Cancel,

@@ -31,6 +31,8 @@ use crate::edits::typed::PolicyEdits;
 use crate::lifecycle;
 use crate::managed::{self, Owner, Owners};
 use crate::present::named;
+use crate::removals::{Removal, removals};
+use crate::retentions::{self, EventLimits};
 use crate::warnings::consequences;
 use crate::{lint, projects, stored};
 
@@ -38,6 +40,10 @@ pub(super) const ENVIRONMENTS: [&str; 2] = ["staging", "production"];
 pub(super) const COUNTRIES: [&str; 3] = ["DE", "FR", "US"];
 pub(super) const FLAG: &str = "f";
 pub(super) const CROWD: usize = 1_000;
+pub(super) const DEFAULT_LIMITS: EventLimits = EventLimits {
+    events: 20_000,
+    days: 90,
+};
 
 /// The variant of each subject; `None` is the default in the code.
 pub(super) type Results = BTreeMap<String, Option<String>>;
@@ -69,6 +75,10 @@ pub(super) struct World {
     /// Whether reviews evaluate subjects.
     pub(super) has_test_subjects: bool,
     pub(super) manner: Manner,
+    /// The environment in which a service reads the flag, through every application that has it.
+    pub(super) reader: Option<&'static str>,
+    /// Whether a lower retention would evict events.
+    pub(super) has_events: bool,
     origin: Origin,
     index: u64,
     /// The vendor's form of the flag, if it came from one.
@@ -134,6 +144,8 @@ impl World {
             caller: Caller::Operator,
             has_test_subjects: true,
             manner: Manner::Direct,
+            reader: None,
+            has_events: false,
             origin: Origin::new("journey", None),
             index: 0,
             imported: None,
@@ -241,6 +253,12 @@ impl World {
             .filter(|(change, _)| change.version.get() == version)
             .cloned()
             .collect()
+    }
+
+    /// The version that [`Step::Undo`] undoes.
+    pub(super) fn version_before(&self, back: usize) -> Option<u64> {
+        let (change, _) = self.history.iter().nth_back(back - 1)?.first()?;
+        Some(change.version.get())
     }
 
     /// The changes of an object after a version, from the newest.
@@ -354,7 +372,7 @@ impl World {
             Step::Import => self.import(object),
             Step::Undo(back) => {
                 let changes = self.history.iter().nth_back(back - 1)?.to_vec();
-                self.save(self.editor().undo(changes, false).ok()?)
+                self.undo(changes)
             }
             Step::Switch(on) => self.commit(vec![write(object, Operation::Enable(*on))]),
             Step::Archive(archived) => {
@@ -513,9 +531,46 @@ impl World {
             } else {
                 Vec::new()
             },
+            in_use: Vec::new(),
             work_left: 0.into(),
             loaded: Box::new(|_| None),
         }
+    }
+
+    /// Undoes the changes of one version, as the node does: again if a service reads what that removes.
+    pub(super) fn undo(&mut self, changes: Vec<(Change, api::Replaced)>) -> Option<Done> {
+        let version = changes.first()?.0.version.get();
+        let edit = build!(api::UndoEdit { version });
+        let mut editor = self.editor();
+        let review = editor.undo(&edit, changes.clone()).ok()?;
+        editor.in_use = self.in_use(&Self::writes_in(&review));
+        if editor.in_use.is_empty() {
+            return self.save(review);
+        }
+        self.save(editor.undo(&edit, changes).ok()?)
+    }
+
+    /// What these writes take from the service of [`Self::reader`].
+    fn in_use(&self, writes: &[RequestedWrite]) -> Vec<Removal> {
+        let Some(environment) = self.reader else {
+            return Vec::new();
+        };
+        let mut found = removals(&self.machine, writes);
+        found.retain(|one| one.is_protected && one.environment.as_str() == environment);
+        found
+    }
+
+    /// Whether the node refuses these writes for what it knows of usage and of stored events.
+    fn has_loss(&self, writes: &[RequestedWrite]) -> bool {
+        let evicts = |write: &RequestedWrite| {
+            let text = match &write.operation {
+                Operation::Put(text) => Some(&**text),
+                _ => None,
+            };
+            self.has_events
+                && retentions::lowers(&self.machine, &write.object, text, DEFAULT_LIMITS)
+        };
+        !self.in_use(writes).is_empty() || writes.iter().any(evicts)
     }
 
     pub(super) fn save_draft(
@@ -532,8 +587,7 @@ impl World {
         self.save(self.editor().draft(edit).ok()?)
     }
 
-    /// Posts the change set of a review. The leader must accept it.
-    pub(super) fn save(&mut self, review: api::Preview) -> Option<Done> {
+    fn writes_in(review: &api::Preview) -> Vec<RequestedWrite> {
         let writes = review.changes.iter().map(|change| {
             let name = api::ObjectName::deserialize(change).unwrap();
             let environment = name.environment.map(|key| key.parse().unwrap());
@@ -543,13 +597,17 @@ impl World {
                 value => put(object, value),
             }
         });
-        let base = |origin: &mut Origin| {
-            review
-                .base
-                .into_iter()
-                .for_each(|base| origin.base = Some(base))
-        };
-        self.commit_with(writes.collect(), base).unwrap();
+        writes.collect()
+    }
+
+    /// Posts the change set of a review. The leader must accept it.
+    pub(super) fn save(&mut self, review: api::Preview) -> Option<Done> {
+        let writes = Self::writes_in(&review);
+        if self.has_loss(&writes) {
+            return None;
+        }
+        self.commit_with(writes, |origin| origin.base = review.base)
+            .unwrap();
         Some(Done {
             warnings: review.warnings.clone(),
             review: Some(review),
@@ -558,6 +616,9 @@ impl World {
 
     /// Plans and applies a change set, and returns the warnings of its response.
     pub(super) fn commit(&mut self, mut writes: Vec<RequestedWrite>) -> Option<Done> {
+        if self.has_loss(&writes) {
+            return None;
+        }
         let deferred = match &self.manner {
             Manner::Deferred(author, at_ms) => Some((author, *at_ms)),
             Manner::Requested(author) => Some((author, None)),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::Editor;
 use crate::edits::import::keep_record;
-use crate::edits::{EditError, Edited, invalid, note, promote};
+use crate::edits::{EditError, Edited, invalid, promote};
 use crate::present::words::counted;
 use crate::stored;
 use crate::warnings::Naming;
@@ -89,22 +89,7 @@ impl Editor {
             .values
             .extend(own.map(|(object, _)| (object.clone(), Value::Null)));
         edited.values.push((target, Value::Null));
-        edited.notes.extend(self.tokens_only_for(&key).map(|id| {
-            note(format!(
-                "token {id} stays valid for a later {key}; to end it: pennon token revoke {id}"
-            ))
-        }));
         self.review_whole(edited, summary)
-    }
-
-    fn tokens_only_for(&self, environment: &EnvironmentKey) -> impl Iterator<Item = &str> {
-        let all = self.view.objects(Kind::Token, None, None);
-        let visible = all.filter(|(object, _)| self.caller.may_see(object)); // I12
-        visible.map(|(object, _)| object.key()).filter(move |id| {
-            self.view
-                .token(id)
-                .is_some_and(|token| token.environments() == std::slice::from_ref(environment))
-        })
     }
 
     /// A diff of each object would hide the warnings, and no subject has a result on both sides to compare.

@@ -165,6 +165,8 @@ impl Editor {
             let mut draft = DraftBatch::on(&state).at(self.now_ms);
             let mut request = Request::new(writes, Origin::new("review", None));
             request.overrides_approval = true;
+            // Whether a kill switch stops it is for its own warnings to say.
+            request.origin.base = Some(state.version().get());
             let planned = (!request.writes.is_empty()).then(|| draft.plan(&request));
             let (writes, compiled) = match planned {
                 Some(Planned::Batched(
@@ -253,7 +255,9 @@ impl Editor {
     }
 
     /// Without diffs, for a caller that shows its own. The request may be too large for one change set.
-    pub fn summary(&self, request: Request, extent: Extent) -> Result<api::Preview, EditError> {
+    pub fn summary(&self, mut request: Request, extent: Extent) -> Result<api::Preview, EditError> {
+        // Its caller has planned around the kill switches that it has not seen. The warnings quote the others.
+        request.origin.base = Some(self.view.version().get());
         let is_restore = request.onto.is_some();
         let mut preview = api::Preview::default();
         let draft = DraftBatch::on(&self.view).unbounded();

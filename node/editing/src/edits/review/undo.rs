@@ -1,5 +1,7 @@
 //! Reverses one version.
 
+mod disable;
+mod in_use;
 mod period;
 
 use pennon_client::api;
@@ -17,8 +19,8 @@ use super::Editor;
 use crate::earlier::EarlierPolicy;
 use crate::edits::targeting::{initial_policy, refuse};
 use crate::edits::{EditError, Edited, invalid, note};
-use crate::warnings::Naming;
-use crate::{managed, placeholder, rollouts, stored};
+use crate::warnings::{Naming, stays_off};
+use crate::{managed, placeholder, rollouts, stored, visibility};
 
 /// The one edit of members that leads to `wanted`, if there is one. With it, the caller need not upload the segment.
 fn member_edit(mut current: Segment, mut wanted: Segment) -> Option<MemberEdit> {
@@ -56,11 +58,11 @@ fn member_edit(mut current: Segment, mut wanted: Segment) -> Option<MemberEdit> 
 }
 
 impl Editor {
-    /// Reverses the changes of one version, each given with what it replaced.
+    /// Reverses the selected changes of one version, each given with what it replaced.
     pub fn undo(
         &self,
+        edit: &api::UndoEdit,
         mut changes: Vec<(Change, api::Replaced)>,
-        is_forced: bool,
     ) -> Result<api::Preview, EditError> {
         // Experiments and kill switches follow their policy, a revoked token stays revoked, and a step stays taken.
         let stays = [
@@ -80,20 +82,40 @@ impl Editor {
             Vec::from_iter(cleared.filter_map(|(change, before)| {
                 Some((change.object.clone(), before.value()?.clone()))
             }));
-        changes.retain(|(change, _)| !stays.contains(&change.object.kind()));
-        let Some((first, _)) = changes.first() else {
-            return Err(invalid("the history has no such change that can be undone"));
+        let disables = self.disables_at(edit, &changes);
+        let replaced = Vec::from_iter(changes.iter().filter_map(|(change, before)| {
+            let is_replaced = change.object.kind() == Kind::KillSwitch && change.value.is_some();
+            Some((
+                change.object.clone(),
+                before.value().filter(|_| is_replaced)?.clone(),
+            ))
+        }));
+        let is_disable = |object: &ObjectId| disables.contains_key(&object.sibling(Kind::Policy));
+        let is_undone = |object: &ObjectId| match object.kind() {
+            Kind::KillSwitch => true,
+            kind => !stays.contains(&kind),
         };
+        changes.retain(|(change, _)| is_undone(&change.object));
+        if changes.is_empty() && disables.is_empty() {
+            return Err(invalid("the history has no such change that can be undone"));
+        }
         if changes
-            .iter()
-            .any(|(change, _)| change.origin != first.origin)
+            .windows(2)
+            .any(|pair| pair[0].0.origin != pair[1].0.origin)
         {
             return Err(invalid(
                 "this version holds unrelated changes; select one by its key and environment",
             ));
         }
-        let base = (!is_forced).then_some(first.version.get());
         let mut edited = Edited::default();
+        let base = self
+            .undo_disables(&disables, &mut edited)?
+            .max(edit.version);
+        changes.retain(|(change, _)| match change.object.kind() {
+            Kind::KillSwitch => false,
+            Kind::Policy => !is_disable(&change.object),
+            _ => true,
+        });
         for (change, before) in &changes {
             let value = self.undone(change, before, &mut edited.notes)?;
             if value != stored::value(&self.view, &change.object) {
@@ -103,6 +125,15 @@ impl Editor {
         for (object, record) in cleared {
             self.restore_kill_switch(&object, record, &mut edited);
         }
+        // The undo of a disable had brought back an earlier record.
+        for (object, record) in replaced {
+            let is_latest =
+                self.view.object(&object).map(|found| found.version.get()) == Some(edit.version);
+            if is_latest && !is_disable(&object) {
+                edited.values.push((object, record));
+            }
+        }
+        self.spare_readers(&mut edited);
         if let [(object, value)] = &edited.values[..]
             && self.is_large_segment(object)
             && let Some(current) = stored::document(&self.view, object)
@@ -111,7 +142,7 @@ impl Editor {
         {
             return self.review_members(object.clone(), &edit, edited.notes);
         }
-        self.review_as(edited, Naming::None, base)
+        self.review_as(edited, Naming::None, Some(base))
     }
 
     /// Adds an earlier record to an undo that leaves its flag off, unless the flag has a newer one.
@@ -165,6 +196,9 @@ impl Editor {
         let why = "has a later change to the same part, which its history shows; undo that first";
         let mut merged = merged.ok_or_else(|| EditError::Conflict(object.clone(), why))?;
         crate::secrets::redact(object.kind(), &mut merged);
+        if object.kind() == Kind::Flag {
+            undo_visibility(object, &mut merged, &current, notes);
+        }
         Ok(merged)
     }
 
@@ -192,6 +226,14 @@ impl Editor {
         )?;
         let before = match change.previous {
             Some(version) => self.standing(object, before, version, UndoScope::OneChange, notes)?,
+            // Without its policy, the flag would get the default in the code, which may be "on".
+            None if is_latest
+                && let Some(record) = self.view.kill_switch(object)
+                && record.version > change.version.get() =>
+            {
+                notes.push(stays_off(object, &record));
+                return Ok(Some(current.clone()));
+            }
             None if is_latest || current.is_null() => Value::Null,
             // Later edits stay, in a policy of their own.
             None => initial_policy(&self.flag_of(object)?).to_json(),
@@ -230,7 +272,21 @@ impl Editor {
         Ok(merged)
     }
 
-    /// Gives a policy an earlier value, and the kill switch that it had then unless it has one now.
+    /// Gives a definition an earlier value.
+    pub fn undo_flag_to(&self, flag: &str, mut then: Value) -> Result<api::Preview, EditError> {
+        let object = self.object(Kind::Flag, None, flag)?;
+        let mut edited = Edited::default();
+        undo_visibility(
+            &object,
+            &mut then,
+            &stored::value(&self.view, &object),
+            &mut edited.notes,
+        );
+        edited.values.push((object, then));
+        self.review(edited)
+    }
+
+    /// Gives a policy an earlier value, and the kill switch that it had then. One that it has now stays.
     pub fn undo_to(
         &self,
         edit: &api::UndoToEdit,
@@ -238,13 +294,21 @@ impl Editor {
     ) -> Result<api::Preview, EditError> {
         let object = self.object(Kind::Policy, Some(&edit.environment), &edit.flag)?;
         let mut edited = Edited::default();
-        let value = self.standing(
+        let mut value = self.standing(
             &object,
             &then.value,
             then.written_at,
             UndoScope::WholePolicy,
             &mut edited.notes,
         )?;
+        let mut left_off = value.clone();
+        // If only the switch differs, the planner refuses it, and says how to end a kill switch.
+        if let Some(record) = stored::leave_off(&self.view, &object, &mut left_off)
+            && Policy::from_json(&left_off).ok() != stored::document(&self.view, &object)
+        {
+            edited.notes.push(stays_off(&object, &record));
+            value = left_off;
+        }
         edited.values.push((object.clone(), value.clone()));
         if let Some(record) = &then.kill_switch {
             let id = object.sibling(Kind::KillSwitch);
@@ -294,6 +358,16 @@ impl Editor {
 enum UndoScope {
     OneChange,
     WholePolicy,
+}
+
+/// An undo shows no hidden flag. A deleted one comes back as visible as it was.
+fn undo_visibility(flag: &ObjectId, value: &mut Value, current: &Value, notes: &mut Vec<Warning>) {
+    if current.is_null() {
+        visibility::spell_out(value);
+    } else if visibility::keep_hidden(value, current) {
+        notes.push(note(visibility::stays_hidden(flag.key())));
+    }
+    visibility::complete(value, current);
 }
 
 fn not_revived(policy: &ObjectId) -> Warning {

@@ -36,8 +36,18 @@ impl Target<'_> {
 pub(super) struct Unsettled {
     /// The longest time among those that the roster cannot rule out.
     longest_ms: u64,
+    /// The same among those whose stream has ended.
+    reconnecting_ms: u64,
     /// The named clients without a stream. The roster knows which of them matter.
     disconnected: Vec<Disconnected>,
+}
+
+/// The streaming clients that a wait is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    All,
+    /// Those without a stream, which may be on their way to another node.
+    Reconnecting,
 }
 
 struct Disconnected {
@@ -54,6 +64,7 @@ impl Unsettled {
 
     pub(super) fn add(&mut self, other: Self) {
         self.extend_to(other.longest_ms);
+        self.reconnecting_ms = self.reconnecting_ms.max(other.reconnecting_ms);
         self.disconnected.extend(other.disconnected);
     }
 
@@ -63,7 +74,9 @@ impl Unsettled {
             let fresh_ms = match &member.said {
                 Some(said) if said.applied && said.count.unnamed == 0 => {
                     let passed_ms = said.count.untracked_stream_ms;
-                    passed_ms.map_or(0, |passed_ms| target.fresh_ms(passed_ms))
+                    let fresh_ms = passed_ms.map_or(0, |passed_ms| target.fresh_ms(passed_ms));
+                    self.reconnecting_ms = self.reconnecting_ms.max(fresh_ms);
+                    fresh_ms
                 }
                 // It may be serving an older version to clients that nobody can name.
                 _ => target.left_ms,
@@ -105,13 +118,24 @@ impl Unsettled {
                 .untracked_stream_ms
                 .map(|ms| ms.saturating_add(relay.reported_ms)),
         };
-        self.extend_to(passed_ms.map_or(0, |passed_ms| target.fresh_ms(passed_ms)));
+        let fresh_ms = passed_ms.map_or(0, |passed_ms| target.fresh_ms(passed_ms));
+        if !may_serve_older {
+            self.reconnecting_ms = self.reconnecting_ms.max(fresh_ms);
+        }
+        self.extend_to(fresh_ms);
+    }
+
+    fn unnamed_ms(&self, awaited: Awaited) -> u64 {
+        match awaited {
+            Awaited::All => self.longest_ms,
+            Awaited::Reconnecting => self.reconnecting_ms,
+        }
     }
 
     /// Whether the roster can shorten the wait.
-    pub(super) fn needs_roster(&self) -> bool {
+    pub(super) fn needs_roster(&self, awaited: Awaited) -> bool {
         let mut clients = self.disconnected.iter();
-        clients.any(|one| one.fresh_ms > self.longest_ms)
+        clients.any(|one| one.fresh_ms > self.unnamed_ms(awaited))
     }
 
     /// By environment, client id and member: whether all of the disconnected processes have said goodbye.
@@ -130,12 +154,14 @@ impl Unsettled {
     }
 
     /// The milliseconds until none of them can be `FRESH`. Without a roster, every disconnected client counts.
-    pub(super) fn remaining_ms(&self, census: Option<&Census>) -> u64 {
+    pub(super) fn remaining_ms(&self, awaited: Awaited, census: Option<&Census>) -> u64 {
         let exempt = census.map(Census::left_or_only_polling).unwrap_or_default();
-        let awaited = self
+        let named = self
             .disconnected
             .iter()
             .filter(|one| !exempt.contains(&(&one.environment, &one.key)));
-        awaited.fold(self.longest_ms, |longest, one| longest.max(one.fresh_ms))
+        named.fold(self.unnamed_ms(awaited), |longest, one| {
+            longest.max(one.fresh_ms)
+        })
     }
 }

@@ -75,7 +75,7 @@ impl Call {
         for (name, value) in
             parse::query_pairs(query).map_err(|why| Problem::parameter("query", why))?
         {
-            let param = route.params().find(|param| param.name == name);
+            let param = route.accepted_params().find(|param| param.name == name);
             let param = param.ok_or_else(|| unknown_parameter(route, &name))?;
             check(param.kind, &value).map_err(|why| Problem::parameter(&name, why))?;
             if known.insert(name.clone(), value).is_some() {

@@ -204,8 +204,14 @@ impl Route {
         self.conditions.is_write() || (tells && self.method != Verb::Get)
     }
 
-    /// The query parameters.
+    /// The query parameters that have an effect.
     pub(crate) fn params(&self) -> impl Iterator<Item = &'static Param> {
+        self.accepted_params()
+            .filter(|param| !param.about.is_empty())
+    }
+
+    /// With those that are ignored.
+    pub(crate) fn accepted_params(&self) -> impl Iterator<Item = &'static Param> {
         self.query.iter().flat_map(|group| group.iter())
     }
 

@@ -150,9 +150,6 @@ async fn disable(
     let reason = firings.first().map(|(_, alert)| reason(alert));
     let mut origin = Origin::new(&write::origin(call)?.actor, reason.as_deref());
     origin.alerts = Some(firings.into_iter().map(|(firing, _)| firing).collect());
-    if call.param("hold") == Some("true") {
-        origin.hold = true;
-    }
     let write = RequestedWrite::new(policy.clone(), Operation::Enable(false), Expected::Any);
     write::decide(call, Request::new(vec![write], origin), false).await?;
     Ok(off_value(&*call.core()?.view(), &policy))

@@ -21,7 +21,7 @@ use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::values::PendingChange;
-use pennon_raft_store::values::{KillSwitch, StoredValue};
+use pennon_raft_store::values::StoredValue;
 use serde::Deserialize;
 
 use super::history::{CHUNK, Shown, Values, origin, upper};
@@ -244,13 +244,9 @@ impl Filter {
                 object.kind(),
                 object.environment().or(self.environment.as_ref()),
             ) {
-                // The policy's own line says the same, unless the flag was already off or is held.
+                // The policy's own line says the same, unless the flag was already off.
                 (Kind::KillSwitch, Some(environment)) if self.kind.is_none() => {
-                    change
-                        .value
-                        .as_deref()
-                        .is_some_and(|text| KillSwitch::parse(text).is_ok_and(|record| record.hold))
-                        || policy_then(environment)?.0 != change.version
+                    policy_then(environment)?.0 != change.version
                 }
                 (Kind::Application, _) if self.inputs.is_some() => {
                     let before = changes.replaced_by(change)?.and_then(|one| one.value);

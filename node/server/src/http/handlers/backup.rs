@@ -31,8 +31,9 @@ use pennon_raft_store::raft::Blocking;
 use tokio::sync::mpsc;
 
 use super::write::{self, Submitted};
-use super::{changes, preview};
+use super::{changes, losses, preview};
 use crate::core::Core;
+use crate::core::losses::default_limits;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -47,9 +48,6 @@ const PIECES_MAX: usize = 4;
 
 /// How often what differs is looked at anew when something was written meanwhile.
 pub(super) const LOOKS_MAX: usize = 10;
-
-/// How many versions are searched for a restore that broke off.
-const VERSIONS_MAX: usize = 1_000;
 
 /// Gives everything, with the history, as a file.
 pub(crate) async fn backup(call: Call) -> Result<Answer, Problem> {
@@ -104,7 +102,7 @@ impl io::Write for Pieces {
 }
 
 /// Makes the source configuration exactly what is in the body, or says what that would change.
-pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
+pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
     let mut wanted = changes::read_body(&call, objects).await?;
     let is_record = |object: &ObjectId, _: &mut Arc<str>| object.kind() == Kind::AppliedFile;
     let records = Arc::new(Wanted::from_iter(wanted.extract_if(.., is_record)));
@@ -124,22 +122,17 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
         let Read { view, decided } = read::global(&call, Consistency::Linearizable).await?;
         let began = *first_look.get_or_insert(view.version());
         let found = view.digest();
-        let resumed = match is_forced {
-            true => None,
-            false => unfinished(core, &view, &backed_up).await?,
-        };
-        let base = resumed.unwrap_or(began);
         let skipping = {
             let (view, backed_up, records) = (view.clone(), backed_up.clone(), records.clone());
+            let defaults = default_limits(core);
             core.compute(move || {
                 let mut wanted = Wanted::clone(&backed_up);
-                let skipped = restore::skip(&view, &mut wanted, Some(base.get()), is_forced);
+                let skipped = restore::adapt(&view, &mut wanted, is_forced, defaults);
                 let recorded = restore::applied_files(&view, &records, &backed_up, &wanted);
                 (Arc::new(wanted), skipped, recorded)
             })
         };
         let (wanted, skipped, recorded) = skipping.await.map_err(|why| Problem::internal(&why))?;
-        call.set_param("base", base.to_string());
         let before = request.as_ref().and_then(|id| done_before(&view, id));
         let differing = match before {
             Some(results) => made(&results, &wanted),
@@ -158,6 +151,8 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
             if !writes.is_empty() {
                 let mut request = Request::new(writes, write::origin(&call)?);
                 request.onto = Some(found);
+                // A large restore must not find out halfway.
+                losses::check(&call, &view, &request).await?;
                 // The list of differences is of use even if the restore would be refused.
                 warnings.extend(
                     match preview::summary(&call, view.clone(), request, preview::Extent::Warnings)
@@ -171,8 +166,17 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
                     },
                 );
             }
-            let notes = (None, warnings, resumed);
-            return Ok(answer(&view, onto, decided, &wanted, &differing, notes));
+            let notes = (None, warnings);
+            let mut restored = restored(&view, onto, decided, &wanted, &differing, notes);
+            // A caller that sends the restore in parts needs the values that are not the backup's.
+            for (shown, one) in restored.objects.iter_mut().zip(&differing) {
+                let adapted = one
+                    .then
+                    .as_ref()
+                    .filter(|text| backed_up.get(&one.object) != Some(text));
+                shown.value = adapted.and_then(|text| serde_json::from_str(text).ok());
+            }
+            return Ok(Answer::json(decided, json::text(&restored)));
         }
         if differing.iter().any(|one| is_disabled_after(one, began)) {
             return Err(Problem::state_moved().decided(decided));
@@ -186,47 +190,15 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
             Ok(Submitted::Deferred(answer)) => return Ok(answer),
             Ok(Submitted::Done(done)) => {
                 let (decided, made) = (done.decided, made(&done.results, &wanted));
-                let notes = (done.delivery, done.warnings, resumed);
-                return Ok(answer(&view, onto, decided, &wanted, &made, notes));
+                let notes = (done.delivery, done.warnings);
+                let restored = restored(&view, onto, decided, &wanted, &made, notes);
+                return Ok(Answer::json(decided, json::text(&restored)));
             }
             Err(problem) if problem.slug() == Slug::StateMoved && onto.is_none() => {}
             Err(problem) => return Err(problem),
         }
     }
     Err(Problem::state_moved())
-}
-
-/// The version at which an earlier restore of these values began, if it broke off between two change sets.
-async fn unfinished(
-    core: &Core,
-    view: &MachineView,
-    wanted: &Arc<Wanted>,
-) -> Result<Option<Version>, Problem> {
-    let (view, wanted) = (view.clone(), wanted.clone());
-    let found = core.consult(move |changes| {
-        // Its change sets are among the latest that have left objects as they are wanted.
-        let restored = wanted.iter().filter_map(|(object, text)| {
-            let found = view.object(object).filter(|found| found.value == *text)?;
-            Some((found.version, object))
-        });
-        for (version, object) in BTreeMap::from_iter(restored)
-            .into_iter()
-            .rev()
-            .take(VERSIONS_MAX)
-        {
-            let line = changes
-                .lines(Some(object), version.checked_add(1), 1)?
-                .pop();
-            let Some(origin) = line.map(|line| line.change.origin) else {
-                continue;
-            };
-            if let Some(is_last) = origin.ends_restore {
-                return Ok(origin.base.filter(|_| !is_last).and_then(Version::new));
-            }
-        }
-        Ok(None)
-    });
-    found.await.map_err(|why| Problem::unread(&why))
 }
 
 /// Whether a kill switch may have passed the restore, which must not undo it by comparing again.
@@ -288,14 +260,14 @@ fn made(results: &[WriteResult], wanted: &BTreeMap<ObjectId, Arc<str>>) -> Vec<D
     made.collect()
 }
 
-fn answer(
+fn restored(
     found: &MachineView,
     onto: Option<Digest>,
     decided: Decided,
     wanted: &BTreeMap<ObjectId, Arc<str>>,
     differing: &[Difference],
-    (delivery, warnings, base): (Option<api::WriteDelivery>, Vec<Warning>, Option<Version>),
-) -> Answer {
+    (delivery, warnings): (Option<api::WriteDelivery>, Vec<Warning>),
+) -> api::Restored {
     let op = |one: &Difference| match (&one.now, &one.then) {
         (None, _) => "create",
         (Some(_), Some(_)) => "change",
@@ -310,10 +282,9 @@ fn answer(
         })
     });
     let (created, changed, deleted) = (count("create"), count("change"), count("delete"));
-    let body = build!(api::Restored {
+    build!(api::Restored {
         version: decided.version,
         onto: onto.unwrap_or_else(|| found.digest()).to_string(),
-        base,
         created,
         changed,
         deleted,
@@ -322,8 +293,7 @@ fn answer(
         objects: shown.collect(),
         delivery,
         warnings
-    });
-    Answer::json(decided, json::text(&body))
+    })
 }
 
 /// Reads `{"objects": [{kind, environment?, key, value}]}`.

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::removals::is_served;
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
 use pennon_evaluator::{EnvironmentKey, HOST};
 use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 use pennon_fleet::roster::{Census, ClientState};
-use pennon_fleet::usage::retirement::is_served;
+use pennon_fleet::usage::readers::browser_services;
 use pennon_fleet::usage::{Selection, Summary};
 use pennon_fleet::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
 use pennon_raft_store::command::{Kind, ObjectId};
@@ -210,6 +211,9 @@ pub(super) fn mistakes(
     summary: &Summary,
     now_ms: u64,
 ) -> (Vec<api::Mistake>, usize) {
+    let pages = browser_services(view, environment);
+    let is_hidden =
+        |flag: &str, service: &str| view.is_server_only(flag) && pages.contains(service);
     let mut found = Vec::new();
     for (series, services) in summary
         .totals
@@ -228,9 +232,10 @@ pub(super) fn mistakes(
         let edited_ms = edits.max().unwrap_or(0);
         let is_found_now =
             series.result == ReadResult::NotFound && is_served(view, environment, flag);
-        let recent = services.iter().filter(|(_, total)| {
+        let recent = services.iter().filter(|(service, total)| {
             // The next report after a fix still has reads from before it.
-            let may_be_fixed = total.first_ms <= edited_ms || is_found_now;
+            let may_be_fixed =
+                total.first_ms <= edited_ms || is_found_now && !is_hidden(flag, service);
             total.last_ms + MISTAKE_AGE_MAX_MS >= now_ms
                 && !(may_be_fixed && total.last_ms < edited_ms + REPORT_DELAY_MS)
         });
@@ -245,6 +250,7 @@ pub(super) fn mistakes(
             build!(api::Mistake {
                 flag: series.flag.clone(),
                 exists,
+                is_hidden: is_hidden(&series.flag, service).then_some(true),
                 nearest: if exists {
                     None
                 } else {

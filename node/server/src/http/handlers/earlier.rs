@@ -87,14 +87,21 @@ fn whole(earlier: Earlier, losses: Vec<Loss>) -> Result<Earlier, Problem> {
         .map_or(Ok(earlier), |loss| Err(loss.problem))
 }
 
-/// The policy to go back to.
+/// The policy or the definition to go back to.
 pub(super) async fn policy(
     call: &Call,
     view: &MachineView,
     edit: &api::UndoToEdit,
 ) -> Result<EarlierPolicy, Problem> {
-    let environment = visible_environment(call, view, &edit.environment)?;
-    let object = ObjectId::new(Kind::Policy, Some(environment), &edit.flag).map_err(invalid)?;
+    let object = match edit.environment.as_str() {
+        "" => ObjectId::new(Kind::Flag, None, &edit.flag),
+        name => ObjectId::new(
+            Kind::Policy,
+            Some(visible_environment(call, view, name)?),
+            &edit.flag,
+        ),
+    };
+    let object = object.map_err(invalid)?;
     let version = Version::new(edit.version).filter(|version| *version <= view.version());
     let version = version.ok_or_else(|| invalid("that version is in the future"))?;
     let view = view.clone();
@@ -103,12 +110,14 @@ pub(super) async fn policy(
             AsOf::There(_, then) => then,
             missing => return Ok(Err(missing.problem(&object, version))),
         };
-        let record = object.sibling(Kind::KillSwitch);
-        let kill_switch = match AsOf::find(changes, &view, &record, version)? {
-            AsOf::There(_, record) => Some(record.value),
-            // Most policies never had a record, which a trimmed history cannot tell from one that is gone.
-            AsOf::Deleted(_) | AsOf::Never | AsOf::NotRetained(_) => None,
-        };
+        let mut kill_switch = None;
+        // Most policies never had a record, which a trimmed history cannot tell from one that is gone.
+        if object.kind() == Kind::Policy
+            && let AsOf::There(_, record) =
+                AsOf::find(changes, &view, &object.sibling(Kind::KillSwitch), version)?
+        {
+            kill_switch = Some(record.value);
+        }
         Ok(Ok(EarlierPolicy {
             value: then.value,
             written_at: then.version,

@@ -249,10 +249,10 @@ impl<'a> Asked<'a> {
         let Some(flag) = flag else {
             return vec![(Series::without_flag(ReadResult::Bulk), 1)];
         };
-        let is_known =
-            (self.is_visible)(&flag) && self.view.object(&ObjectId::flag(flag.as_str())).is_some();
-        // Anybody can have a browser token.
-        if !is_known && !caller.may_see_rules() {
+        let exists = self.view.object(&ObjectId::flag(flag.as_str())).is_some();
+        let is_known = exists && (self.is_visible)(&flag);
+        // Anybody can have a browser token, and could fill the counts with keys of their own.
+        if !exists && !caller.may_see_rules() {
             return Vec::new();
         }
         let key = if is_known { flag.as_str() } else { "" };

@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_client::api::{self, Finding};
 use pennon_editing::findings::{self, Severity, clients};
-use pennon_editing::lint::Objects;
 use pennon_editing::stored;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_fleet::exits::BASELINE_MS;
@@ -14,7 +13,7 @@ use pennon_fleet::roster::Census;
 use pennon_fleet::usage::Selection;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
-use pennon_raft_store::values::{KillSwitch, PendingChange, Predecessor, StoredValue};
+use pennon_raft_store::values::{PendingChange, Predecessor, StoredValue};
 
 use super::{agenda, counts, receipts, roster, webhooks};
 use crate::core::Core;
@@ -261,18 +260,7 @@ impl Checks<'_> {
             else {
                 continue;
             };
-            let id = id.sibling(Kind::KillSwitch);
-            let record = self
-                .view
-                .text(&id)
-                .map(|text| parsed::<KillSwitch>(&id, text))
-                .transpose()?;
-            found.extend(findings::lost_kill_switch(
-                lost,
-                &policy,
-                object.version,
-                record,
-            ));
+            found.extend(findings::lost_kill_switch(lost, &policy, object.version));
         }
         Ok(found)
     }

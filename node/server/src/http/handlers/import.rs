@@ -58,9 +58,6 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
     });
     let import = import.await.map_err(|why| Problem::internal(&why))??;
     let reasons = [import.switch_reason(), import.reason()];
-    if let Some(base) = import.base() {
-        call.set_param("base", base.to_string());
-    }
     let (decided, mut plan) = plan(&call, import).await?;
     if call.param("at").is_some() {
         plan.join();
@@ -184,6 +181,7 @@ async fn review(call: &Call, plan: &Plan) -> Result<Vec<Warning>, Problem> {
         Code::LeavesProject,
         Code::TurnsOn,
         Code::FlagInUse,
+        Code::HiddenFromBrowsers,
     ];
     Ok(warnings
         .filter(|one| codes.iter().any(|code| one.is(*code)))

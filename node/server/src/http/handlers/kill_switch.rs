@@ -13,25 +13,14 @@ use pennon_raft_store::plan::{Operation, RequestedWrite, is_kill_switch};
 use pennon_raft_store::values::{KillSwitch, StoredValue};
 
 use super::preview::invalid;
-use super::{changes, pending, write};
+use super::{changes, write};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
 
-/// Checks the parameter `hold`.
-pub(super) fn check_hold(call: &Call) -> Result<(), Problem> {
-    if call.param("hold") == Some("true") && pending::is_deferred(call) {
-        return Err(Problem::parameter(
-            "hold",
-            "is only for a disable that takes effect at once",
-        ));
-    }
-    Ok(())
-}
-
-/// A change set may bring back a record only as the history has it, so that nobody can make one up in another's name.
+/// A change set may bring back a record only as the history or the current record has it, so that nobody can make one up in another's name.
 pub(super) async fn check_restored(
     call: &Call,
     writes: &[RequestedWrite],
@@ -48,6 +37,14 @@ pub(super) async fn check_restored(
         if let (Kind::KillSwitch, Operation::Put(text)) = (object.kind(), operation)
             && let Ok(record) = KillSwitch::parse(text)
         {
+            let current = call
+                .core()?
+                .view()
+                .kill_switch(&object.sibling(Kind::Policy));
+            let nested = current.and_then(|current| current.replaced?.record);
+            if nested.is_some_and(|nested| *nested == record) {
+                continue;
+            }
             let end = Version::new(record.version.saturating_add(1));
             let history = call.core()?.history(object, end, 1).await;
             let found = history.map_err(|why| Problem::unread(&why))?.pop();
@@ -69,7 +66,6 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
     let selection: api::FlagSelection =
         serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
     let environment = call.environment()?;
-    check_hold(&call)?;
     let mut notes = Vec::new();
     let mut policies = BTreeSet::new();
     for (at, key) in selection.flags.iter().flatten().enumerate() {

@@ -238,9 +238,12 @@ fn count(
     let view = plane.view();
     let is_visible = call.caller.visible_flags(&view);
     let series = counts.into_iter().filter_map(|entry| {
-        view.object(&ObjectId::flag(entry.flag.as_str()))
-            .filter(|_| is_visible(&entry.flag))?;
+        view.object(&ObjectId::flag(entry.flag.as_str()))?;
         let result = ReadResult::from_report(&entry.result)?;
+        // `doctor` names a hidden flag that pages ask for. The response does not tell it from a missing one.
+        if !is_visible(&entry.flag) && result != ReadResult::NotFound {
+            return None;
+        }
         let name = match result {
             ReadResult::Variant => {
                 let state = names::flag_state(&view, environment, &entry.flag)?;

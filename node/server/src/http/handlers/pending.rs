@@ -267,6 +267,9 @@ async fn creation(
     let origin = write::origin(call)?;
     change.reason = origin.reason.as_deref().map(Into::into);
     change.from_files = origin.from_files;
+    let accepted = losses::accepted(call);
+    change.remove_in_use = accepted.remove_in_use;
+    change.delete_data = accepted.delete_data;
     change.needs_approval = call.param("approval") == Some("request");
     change.approved_by = write::is_override(call).then(|| author.actor.clone());
     change.authors.push(author);

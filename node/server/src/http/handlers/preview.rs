@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_cluster::auth::Caller;
 use pennon_editing::edits::EditError;
 pub(super) use pennon_editing::edits::review::Extent;
 use pennon_editing::edits::review::{Deferral, Editor};
 use pennon_editing::warnings::Naming;
 use pennon_editing::{movers, placeholder, present};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
-use pennon_raft_store::command::{Change, Expected, ObjectId};
+use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject};
+use pennon_raft_store::command::{Expected, ObjectId};
 use pennon_raft_store::machine::MachineView;
-use pennon_raft_store::plan::Request;
+use pennon_raft_store::plan::{Request, RequestedWrite};
 use serde::de::DeserializeOwned;
 
-use super::{changes, earlier, evaluate, history, losses, objects, pending, write};
-use crate::core::Core;
+use super::undo::{self, Undo};
+use super::{changes, earlier, evaluate, losses, objects, pending, write};
+use crate::core::losses::Assessment;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
@@ -56,26 +56,22 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             "at most {SUBJECTS_MAX} test subjects are allowed"
         )));
     }
-    let subjects = subjects
+    let subjects: Vec<Subject> = subjects
         .into_iter()
         .map(|one| evaluate::subject(one, read.view.limits()))
         .collect::<Result<_, _>>()
         .map_err(|faults| Problem::faults(&faults))?;
-    let is_forced = request
-        .undo
-        .as_ref()
-        .is_some_and(|undo| undo.force == Some(true));
-    let period = match request.undo_since {
-        Some(since) => Some((
-            earlier::before_period(&call, &read.view, &since).await?,
-            since,
-        )),
-        None => None,
-    };
-    let undone = match request.undo {
-        Some(undo) => Some(changes_at(core, call.caller.clone(), undo).await?),
-        None => None,
-    };
+    let mut undos = Vec::new();
+    if let Some(since) = request.undo_since {
+        let (earlier, gaps) = earlier::before_period(&call, &read.view, &since).await?;
+        undos.push(Undo::Period(since, earlier, gaps));
+    }
+    if let Some(edit) = request.undo {
+        let changes = undo::changes_at(core, call.caller.clone(), edit.clone()).await?;
+        undos.push(Undo::Version(edit, changes));
+    }
+    let undo = undos.first().cloned();
+    let remove_in_use = request.remove_in_use == Some(true);
     let reverted = match request.undo_to {
         Some(edit) => Some((earlier::policy(&call, &read.view, &edit).await?, edit)),
         None => None,
@@ -97,8 +93,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             .await
             .map_err(|why| Problem::internal(&why))?;
     }
-    let mut editor = editor(&call, read.view.clone(), subjects)?;
-    editor.deferral = deferral;
+    let new_editor = || {
+        let editor = editor(&call, read.view.clone(), Vec::clone(&subjects))?;
+        Ok::<_, Problem>(Editor { deferral, ..editor })
+    };
+    let mut editor = new_editor()?;
     let reviewed = core.compute(move || {
         let given = [
             request.draft.is_some(),
@@ -110,8 +109,8 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             request.delete_flag.is_some(),
             request.copy_environment.is_some(),
             request.delete_environment.is_some(),
-            undone.is_some(),
-            period.is_some(),
+            !undos.is_empty(),
+            undos.len() > 1,
             request.edit.is_some(),
             reverted.is_some(),
         ];
@@ -132,34 +131,69 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             1 if let Some(edit) = request.delete_flag => editor.delete_flag(&edit),
             1 if let Some(edit) = request.copy_environment => editor.copy_environment(&edit),
             1 if let Some(edit) = request.delete_environment => editor.delete_environment(&edit),
-            1 if let Some(changes) = undone => editor.undo(changes, is_forced),
-            1 if let Some(((earlier, losses), since)) = period => {
-                editor.undo_since(&earlier, &since).map(|mut preview| {
-                    preview.incomplete = (!losses.is_empty()).then_some(true);
-                    preview.warnings.extend(losses);
-                    preview
-                })
-            }
-            1 if let Some((then, edit)) = reverted => editor.undo_to(&edit, &then),
+            1 if let Some(undo) = undos.pop() => undo.review(&mut editor),
+            1 if let Some((then, edit)) = reverted => match edit.environment.is_empty() {
+                true => editor.undo_flag_to(&edit.flag, then.value),
+                false => editor.undo_to(&edit, &then),
+            },
             _ => return Err(invalid(format!("give exactly one of {names}"))),
         };
-        let preview = preview.map_err(|why| problem(&editor, &why))?;
-        let writes = changes::writes_of(&preview.changes)?;
-        Ok((preview, writes))
+        with_writes(&editor, preview)
     });
-    let (mut preview, mut writes) = reviewed.await.map_err(|why| Problem::internal(&why))??;
-    if deferral.at_ms.is_some() {
-        writes = vec![pending::for_review(&writes, deferral.at_ms)];
+    let (mut preview, writes) = reviewed.await.map_err(|why| Problem::internal(&why))??;
+    let mut found = assess(&call, &read.view, writes, deferral).await?;
+    let in_use = Vec::from_iter(found.losses.iter().filter_map(|loss| loss.removal.clone()));
+    let is_undo = undo.is_some();
+    if let Some(undo) = undo.filter(|_| !in_use.is_empty() && !remove_in_use) {
+        // Who reads a flag is known only now, because asking takes time that most undos need not spend.
+        let mut editor = Editor {
+            in_use,
+            ..new_editor()?
+        };
+        let reviewed = core.compute(move || {
+            let preview = undo.review(&mut editor);
+            with_writes(&editor, preview)
+        });
+        let writes;
+        (preview, writes) = reviewed.await.map_err(|why| Problem::internal(&why))??;
+        found = assess(&call, &read.view, writes, deferral).await?;
     }
-    let request = Request::new(writes, write::origin(&call)?);
-    preview
+    // Only a command that names an environment deletes its events unasked.
+    let unasked = found
         .warnings
-        .extend(losses::of_request(&call, &read.view, &request).await?);
+        .extract_if(.., |one| is_undo && one.is(Code::DeletesEvents));
+    let unasked = Vec::from_iter(unasked);
+    losses::add_to(&mut preview, found);
+    for warning in unasked {
+        preview.warnings.push(warning.clone());
+        preview.losses.get_or_insert_default().push(warning);
+    }
     let text = core.compute(move || json::text(&preview)).await;
     Ok(Answer::json(
         read.decided,
         text.map_err(|why| Problem::internal(&why))?,
     ))
+}
+
+fn with_writes(
+    editor: &Editor,
+    preview: Result<api::Preview, EditError>,
+) -> Result<(api::Preview, Vec<RequestedWrite>), Problem> {
+    let preview = preview.map_err(|why| problem(editor, &why))?;
+    let writes = changes::writes_of(&preview.changes)?;
+    Ok((preview, writes))
+}
+
+async fn assess(
+    call: &Call,
+    view: &MachineView,
+    mut writes: Vec<RequestedWrite>,
+    deferral: Deferral,
+) -> Result<Assessment, Problem> {
+    if deferral.at_ms.is_some() {
+        writes = vec![pending::for_review(&writes, deferral.at_ms)];
+    }
+    losses::of_request(call, view, &Request::new(writes, write::origin(call)?)).await
 }
 
 pub(super) fn editor(
@@ -176,6 +210,7 @@ pub(super) fn editor(
         view,
         caller: call.caller.clone(),
         subjects,
+        in_use: Vec::new(),
         work_left: movers::WORK_MAX.into(),
         loaded: Box::new(move |key| plane.cached_snapshot(key).map(Arc::unwrap_or_clone)),
     })
@@ -214,7 +249,7 @@ pub(super) async fn dry_run(
         return super::live::of_request(call, request, in_list).await;
     }
     let read = read::global(call, Consistency::Linearizable).await?;
-    let losses = losses::of_request(call, &read.view, &request).await;
+    let losses = losses::check(call, &read.view, &request).await;
     let (decided, editor) = (read.decided, editor(call, read.view, Vec::new())?);
     let naming = if in_list { Naming::Index } else { Naming::None };
     let reviewed = call.core()?.compute(move || {
@@ -243,7 +278,7 @@ pub(super) async fn summary(
             .map_err(|why| request_problem(&editor, &why, true))
     });
     let mut preview = reviewed.await.map_err(|why| Problem::internal(&why))??;
-    preview.warnings.extend(losses?);
+    losses::add_to(&mut preview, losses?);
     Ok(preview)
 }
 
@@ -308,32 +343,6 @@ fn problem(editor: &Editor, error: &EditError) -> Problem {
         EditError::History(why) => Problem::unread(why),
         other => invalid(other),
     }
-}
-
-/// The selected changes of a version, with what each replaced.
-async fn changes_at(
-    core: &Core,
-    caller: Caller,
-    undo: api::UndoEdit,
-) -> Result<Vec<(Change, api::Replaced)>, Problem> {
-    let end = Version::new(undo.version.saturating_add(1));
-    let is_selected = move |change: &Change| {
-        let object = &change.object;
-        let environment = object.environment().map(ToString::to_string);
-        change.version.get() == undo.version
-            && caller.may_see(object) // I12
-            && undo.key.as_ref().is_none_or(|key| key == object.key())
-            && (undo.environment.is_none() || undo.environment == environment)
-    };
-    let found = core.consult(move |changes| {
-        let selected = changes.latest(end, 1)?.into_iter().filter(is_selected);
-        let with_before = selected.map(|change| {
-            let before = history::before(&change, changes.replaced_by(&change)?.as_ref());
-            Ok((change, before))
-        });
-        with_before.collect()
-    });
-    found.await.map_err(|why| Problem::unread(&why))
 }
 
 pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {

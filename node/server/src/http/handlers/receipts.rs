@@ -47,7 +47,7 @@ pub(crate) enum Ack {
     Committed,
     /// Every node that answers has applied it.
     Applied,
-    /// Every client that is connected has acknowledged it.
+    /// Every connected client has acknowledged it, and none that is reconnecting can be `FRESH` without it.
     Delivered,
     /// Every streaming client has it, has said goodbye or can no longer be `FRESH`.
     Settled,
@@ -107,13 +107,16 @@ async fn collected<F: Future<Output = Findings>>(
     within: Duration,
     collect: impl Fn(Duration) -> F,
 ) -> (Findings, bool) {
-    if ack == Ack::Settled {
-        // Boxed, so that the future of an ordinary write is small.
-        return Box::pin(settlement::wait(core, within, collect)).await;
+    // Boxed, so that the future of an ordinary write is small.
+    match ack {
+        Ack::Settled => Box::pin(settlement::settled(core, within, collect)).await,
+        Ack::Delivered => Box::pin(settlement::delivered(core, within, collect)).await,
+        Ack::Committed | Ack::Applied => {
+            let found = collect(within).await;
+            let complete = found.is_complete();
+            (found, complete)
+        }
     }
-    let found = collect(within).await;
-    let complete = found.is_complete();
-    (found, complete)
 }
 
 /// What [`collected`] waits for.

@@ -1,8 +1,8 @@
-//! The wait of `ack=settled`: until every streaming client has a version, has said goodbye or can no longer be `FRESH`.
+//! The waits of `ack=delivered` and `ack=settled`.
 
 use std::time::Duration;
 
-use pennon_fleet::streams::delivery::Findings;
+use pennon_fleet::streams::delivery::{Awaited, Findings};
 use tokio::time::{Instant, sleep};
 
 use crate::core::Core;
@@ -12,8 +12,32 @@ const ROUND: Duration = Duration::from_secs(1);
 /// Between two rounds. Nothing announces that a client has returned or said goodbye on another node.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Collects receipts until they are settled, for at most `within`. Returns the last ones, and whether they are.
-pub(super) async fn wait<F: Future<Output = Findings>>(
+/// Collects receipts until every connected client has the version, and no reconnecting one can be `FRESH` without it.
+/// Returns the last ones, and whether that is so.
+pub(super) async fn delivered<F: Future<Output = Findings>>(
+    core: &Core,
+    within: Duration,
+    collect: impl Fn(Duration) -> F,
+) -> (Findings, bool) {
+    let deadline = Instant::now() + within;
+    let left = || deadline.saturating_duration_since(Instant::now());
+    loop {
+        let found = collect(left()).await;
+        if !found.is_complete() {
+            return (found, false);
+        }
+        let remaining = found.settled_in(Awaited::Reconnecting, &core.roster).await;
+        // The last round needs time for the members to answer.
+        if remaining.is_zero() || left() <= PAUSE {
+            return (found, remaining.is_zero());
+        }
+        sleep(PAUSE.min(remaining)).await;
+    }
+}
+
+/// Collects receipts until every streaming client has the version, has said goodbye or can no longer be `FRESH`.
+/// Returns the last ones, and whether that is so.
+pub(super) async fn settled<F: Future<Output = Findings>>(
     core: &Core,
     within: Duration,
     collect: impl Fn(Duration) -> F,
@@ -24,7 +48,7 @@ pub(super) async fn wait<F: Future<Output = Findings>>(
         // A silent member makes a short round overrun its time, so the last one takes all that is left.
         let round = if left() < 2 * ROUND { left() } else { ROUND };
         let found = collect(round).await;
-        let settled_in = found.settled_in(&core.roster).await;
+        let settled_in = found.settled_in(Awaited::All, &core.roster).await;
         if settled_in.is_zero() || left().is_zero() {
             return (found, settled_in.is_zero());
         }

@@ -79,11 +79,15 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
         plane
             .sessions
             .note_poll(key.clone(), since.unwrap_or(Version::ZERO), profile);
+        plane
+            .sessions
+            .note_application(key.clone(), call.param("app"));
         if stream::refuses_cluster(&call, version)? {
             plane.sessions.note_foreign(key);
         }
     } else if is_on_demand {
-        plane.sessions.note_service(&read.key, profile, true);
+        let key = plane.sessions.note_service(&read.key, profile, true);
+        plane.sessions.note_application(key, call.param("app"));
     }
     let finished = |answer: Answer| {
         let answer = match reports {

@@ -89,7 +89,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     let subscription = Subscription {
         scope: Scope {
             environment: environment.clone(),
-            application: application.map(Arc::from),
+            application: application.as_deref().map(Arc::from),
         },
         since,
         encoding,
@@ -116,7 +116,8 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     }
     if is_on_demand {
         streaming.set_on_demand();
-        plane.sessions.note_service(&environment, profile, true);
+        let key = plane.sessions.note_service(&environment, profile, true);
+        plane.sessions.note_application(key, application.as_deref());
     } else if let Some(client) = client {
         let key = (environment, client);
         let version = since.unwrap_or(Version::ZERO);
@@ -128,6 +129,9 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             streaming.participant.is_some(),
             breakage,
         ));
+        plane
+            .sessions
+            .note_application(key.clone(), application.as_deref());
         if refuses_cluster(&call, decided.version)? {
             plane.sessions.note_foreign(key);
         }

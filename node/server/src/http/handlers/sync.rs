@@ -1,19 +1,26 @@
 //! The plan of `pennon sync`, `apply` and `diff`. It writes nothing: the caller posts its change set like any other.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
 use pennon_client::api;
+use pennon_cluster::auth::Caller;
 use pennon_editing::edits::files::{Applier, Past, sync};
+use pennon_editing::present::words::some_of;
+use pennon_editing::removals::Cause;
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
-use pennon_raft_store::plan::Request;
+use pennon_raft_store::plan::{Request, RequestedWrite};
 use pennon_raft_store::values::AppliedFile;
 use serde_json::json;
 
 use super::history::{self, AsOf, Values};
 use super::{changes, preview, write};
+use crate::core::losses::{Accepted, Loss, assess};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -22,6 +29,7 @@ use crate::http::framework::read::{self, Consistency, Read};
 
 /// Changes read at a time.
 const PAGE: usize = 50;
+const NAMED_MAX: usize = 10;
 
 pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
     let request: api::SyncRequest = changes::read_body(&call, |text| {
@@ -29,25 +37,89 @@ pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
     })
     .await?;
     let Read { view, decided } = read::global(&call, Consistency::Linearizable).await?;
+    let request = Arc::new(request);
+    let mut plan = merged(&call, &view, request.clone(), BTreeSet::new()).await?;
+    // A plan for the shared name may be only a part of a change set, so the planner has checked each value alone.
+    if request.directory == AppliedFile::SHARED {
+        return Ok(Answer::json(decided, json::text(&plan)));
+    }
+    let accepted = Accepted {
+        remove_in_use: request.remove_in_use == Some(true),
+        delete_data: request.delete_data == Some(true),
+    };
+    let mut refused = Vec::new();
+    // Leaving an application's file can take a flag from it whose own file moves it to the new tag.
+    loop {
+        let mut found = assess(call.core()?, &view, &call.caller, &writes_of(&plan)?).await;
+        found.losses.retain(|loss| !accepted.covers(loss));
+        if found.losses.is_empty() {
+            break;
+        }
+        refused.append(&mut found.losses);
+        let left = refused.iter().map(|loss| loss.object.clone());
+        plan = merged(&call, &view, request.clone(), left.collect()).await?;
+    }
+    if !refused.is_empty() {
+        let objects = BTreeSet::from_iter(refused.iter().map(|loss| loss.object.to_string()));
+        let names = some_of(&Vec::from_iter(objects), NAMED_MAX);
+        plan.notes.push(format!("left for a later run: {names}"));
+        let (data, removals): (Vec<_>, Vec<_>) =
+            refused.iter().partition(|loss| loss.removal.is_none());
+        let named = removals.into_iter().take(NAMED_MAX).chain(data);
+        plan.left = Some(named.map(|loss| with_remedy(loss, &call.caller)).collect());
+    }
+    add_warnings(&call, view, &mut plan).await?;
+    Ok(Answer::json(decided, json::text(&plan)))
+}
+
+async fn merged(
+    call: &Call,
+    view: &MachineView,
+    request: Arc<api::SyncRequest>,
+    left: BTreeSet<ObjectId>,
+) -> Result<api::SyncPlan, Problem> {
     let core = call.core()?;
-    let (editor, changes) = (
-        preview::editor(&call, view.clone(), Vec::new())?,
-        core.raft.changes(),
-    );
-    let is_named = request.directory != AppliedFile::SHARED;
+    let editor = preview::editor(call, view.clone(), Vec::new())?;
+    let changes = core.raft.changes();
     let planned = core.compute(move || {
         let read_past = |object: &ObjectId, since, applier| {
             past_of(&changes, &editor.view, object, since, applier)
         };
-        sync::plan(&editor.view, &editor.caller, &request, &read_past)
+        sync::plan(&editor.view, &editor.caller, &request, &left, &read_past)
             .map_err(|why| preview::request_problem(&editor, &why, false))
     });
-    let mut plan = planned.await.map_err(|why| Problem::internal(&why))??;
-    // A plan for the shared name may be only a part of a change set, so the planner has checked each value alone.
-    if is_named {
-        add_warnings(&call, view, &mut plan).await?;
+    planned.await.map_err(|why| Problem::internal(&why))?
+}
+
+/// Names the command that ends a feature now, since its file waits until nobody reads it.
+fn with_remedy(loss: &Loss, caller: &Caller) -> Warning {
+    let mut warning = loss.warning.clone();
+    if let Some(removal) = &loss.removal
+        && matches!(removal.cause, Cause::Deletion | Cause::Archive)
+    {
+        let environment = ObjectId::environment_object(removal.environment.shared());
+        let name = if caller.may_see(&environment) {
+            environment.key()
+        } else {
+            "ENV"
+        }; // I12
+        warning.message += &format!(
+            ". If it must go now: pennon flag disable {} --env {name}",
+            removal.flag
+        );
     }
-    Ok(Answer::json(decided, json::text(&plan)))
+    warning
+}
+
+fn writes_of(plan: &api::SyncPlan) -> Result<Vec<RequestedWrite>, Problem> {
+    let change = |one: &api::SyncedObject| {
+        json!(api::Change::new(
+            one.object.clone(),
+            one.after.clone(),
+            None
+        ))
+    };
+    changes::writes_of(&Vec::from_iter(plan.objects.iter().map(change)))
 }
 
 /// Gives each write the warnings about its value. The review of the change set has the others, and any refusal.
@@ -56,15 +128,7 @@ async fn add_warnings(
     view: MachineView,
     plan: &mut api::SyncPlan,
 ) -> Result<(), Problem> {
-    let items = plan.objects.iter();
-    let items = items.map(|one| {
-        json!(api::Change::new(
-            one.object.clone(),
-            one.after.clone(),
-            None
-        ))
-    });
-    let writes = changes::writes_of(&Vec::from_iter(items))?;
+    let writes = writes_of(plan)?;
     if writes.is_empty() || write::check_shapes(call, &writes, true).await.is_err() {
         return Ok(());
     }

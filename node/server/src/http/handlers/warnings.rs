@@ -61,8 +61,9 @@ impl Review {
     fn needs_context(&self, object: &ObjectId, value: &str) -> bool {
         let old = self.before.object(object).map(|found| &*found.value);
         if object.kind() == Kind::Flag {
-            let mut texts = old.into_iter().chain([value]);
-            return texts.any(|text| text.contains("server_only") || text.contains("\\u"));
+            // Only hiding a flag has such a warning.
+            let is_visible = old.is_some() && !self.before.is_server_only(object.key());
+            return is_visible && value.contains(r#""server_only":true"#);
         }
         object.kind().is_scoped()
             && old.is_none_or(|old| [old, value].into_iter().any(document::may_split_or_depend))

@@ -77,7 +77,6 @@ pub(crate) async fn one(
         .await?
         .map_or(expected, Expected::At);
     let asked = RequestedWrite::new(object.clone(), operation, expected);
-    kill_switch::check_hold(call)?;
     let done = match submit_noting(call, vec![asked], None, false, Vec::new()).await? {
         Submitted::Done(done) => *done,
         Submitted::Deferred(answer) => return Ok(answer),
@@ -89,6 +88,7 @@ pub(crate) async fn one(
         key: object.key().into(),
         version: result.version,
         previous_version: result.previous,
+        change_version: (done.decided.version != result.version).then_some(done.decided.version),
         delivery: done.delivery,
         warnings: done.warnings,
     }));
@@ -181,7 +181,6 @@ pub(super) async fn submit_now(
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     if onto.is_some() {
-        request.origin.ends_restore = Some(call.param("continues") != Some("true"));
         if let Some(version) = call.version("backup_version")? {
             request.origin.backup_version = Some(version.get());
         }
@@ -362,7 +361,7 @@ pub(super) async fn decide(
         return Err(Problem::internal("this request has no dry run"));
     }
     let core = call.core()?;
-    let losses = losses::of_request(call, &core.view(), &request).await?;
+    let losses = losses::check(call, &core.view(), &request).await?;
     let reviewed = super::live::preconditions(call, &request).await?;
     request.writes.extend(reviewed);
     let relied = call.caller.relies_on(); // I12
@@ -486,9 +485,6 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
         let invalid = |_| Problem::in_header(FROM_FILES, "must be true or false");
         origin.set_from_files(from_files.parse().map_err(invalid)?);
     }
-    if call.param("hold") == Some("true") {
-        origin.hold = true;
-    }
     if let Some(base) = call.version("base")? {
         origin.base = Some(base.get());
     }
@@ -570,6 +566,7 @@ fn fingerprint(call: &Call) -> Result<u128, Problem> {
     for version in call.alternatives()? {
         hasher.update(&version.get().to_le_bytes());
     }
+    // `hold` has no effect, but the previous release hashes it, and a retry may reach either.
     for value in ["at", "approval", "hold"]
         .into_iter()
         .filter_map(|name| call.param(name))

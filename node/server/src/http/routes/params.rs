@@ -11,6 +11,11 @@ const fn param(name: &'static str, kind: ParamKind, about: &'static str) -> Para
     Param { name, kind, about }
 }
 
+/// A boolean without an effect, which no document lists.
+const fn ignored(name: &'static str) -> Param {
+    param(name, BOOLEAN, "")
+}
+
 const WAIT_KIND: ParamKind = ParamKind::Duration { max: WAIT_MAX };
 const TIMEOUT_KIND: ParamKind = ParamKind::Duration { max: TIMEOUT_MAX };
 
@@ -280,7 +285,7 @@ pub(super) const WRITE: &[Param] = &[
     param(
         "ack",
         ParamKind::Word(&receipts::ACKS),
-        "After the commit, wait until every node has the write (applied), every connected client \
+        "After the commit, wait until every node has the write (applied), every connected or reconnecting client \
          acknowledged it (delivered), or every streaming client has it, has said goodbye or can no longer be \
          FRESH (settled). `delivery` reports the result; a timeout does not undo the write.",
     ),
@@ -295,6 +300,16 @@ pub(super) const WRITE: &[Param] = &[
         ParamKind::Word(&["request", "override"]),
         "request: store the write as a pending change that another person approves. \
          override: as an admin, pass the approval requirement; it needs a reason.",
+    ),
+    param(
+        "remove_in_use",
+        BOOLEAN,
+        "Let the write take a flag from a service that read it within 24 hours.",
+    ),
+    param(
+        "delete_data",
+        BOOLEAN,
+        "Let the write delete stored events or history.",
     ),
 ];
 
@@ -453,11 +468,8 @@ pub(super) const RESTORE_LEN_MAX: usize = 256 << 20;
 
 const BOOLEAN: ParamKind = ParamKind::Word(&["true", "false"]);
 
-pub(super) const HOLD: &[Param] = &[param(
-    "hold",
-    BOOLEAN,
-    "Refuse every write that would undo this disable, until an explicit enable.",
-)];
+/// Accepted for the scripts and alerts that send it. Every kill switch is held.
+pub(super) const HOLD: &[Param] = &[ignored("hold")];
 
 pub(super) const AS_OF: &[Param] = &[param(
     "as_of",
@@ -477,16 +489,12 @@ pub(super) const CHANGES: &[Param] = &[
         BOOLEAN,
         "Accept the values as a restore does: with their salts and experiment phases, whatever the limits are now. Requires an admin token.",
     ),
-    param(
-        "continues",
-        BOOLEAN,
-        "With `restore`: more change sets of this restore follow.",
-    ),
+    ignored("continues"),
     BACKUP_VERSION,
     param(
         "base",
         ParamKind::Version,
-        "Refuse the change set if it lifts a kill switch that is newer than this version.",
+        "The version that the author has seen. The change set may end the kill switches up to it, and no others.",
     ),
     param(
         "agreed",
@@ -496,7 +504,11 @@ pub(super) const CHANGES: &[Param] = &[
 ];
 
 pub(super) const RESTORE: &[Param] = &[
-    param("force", BOOLEAN, "Skip only held flags."),
+    param(
+        "force",
+        BOOLEAN,
+        "Also bring back the rules of rollouts that have moved on or ended.",
+    ),
     BACKUP_VERSION,
     param(
         "dry_run",

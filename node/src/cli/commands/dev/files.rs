@@ -53,8 +53,9 @@ impl ServedFiles {
                 data.display()
             ))
         };
-        std::fs::create_dir_all(data).map_err(unusable)?;
-        let listener = serve::listen("--listen", "127.0.0.1:0", false).await?;
+        pennon_raft_store::disk::create_private_dir(data).map_err(unusable)?;
+        let listener =
+            serve::listen("--listen", "127.0.0.1:0", serve::Protection::default()).await?;
         Ok(Self {
             root: root.into(),
             mirror: Mirror::open(root, record)?,

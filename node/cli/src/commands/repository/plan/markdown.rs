@@ -37,6 +37,10 @@ impl Plan {
         }
         let mut document = Markdown::new(heading);
         document.list("Not applied", self.not_applied.iter().cloned());
+        document.list(
+            "Left for a later run",
+            self.left.iter().map(|one| one.message.clone()),
+        );
         let conflicts = self.differences.iter().flat_map(|one| {
             one.overwrites
                 .iter()

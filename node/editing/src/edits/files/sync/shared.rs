@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
 use pennon_evaluator::document::IMPORTED;
-use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
+use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::lifted;
 use pennon_raft_store::values::AppliedFile;
 use serde_json::Value;
 
@@ -141,11 +142,7 @@ impl Planner<'_> {
                 && !self.files.contains_key(object)
                 && self.caller.may_see(object)
             {
-                let removed = File {
-                    text: None,
-                    version: 0,
-                };
-                self.files.insert(object.clone(), removed);
+                self.files.insert(object.clone(), File::removed(0));
             }
         }
     }
@@ -172,11 +169,11 @@ impl Planner<'_> {
     fn merge_shared(&self, object: &ObjectId, file: &File) -> Result<Option<Merged>, EditError> {
         let stored = self.view.object(object);
         let text = stored.map(|found| Compact::from_text(found.value.clone()));
-        if file.text == text {
+        if !file.differs(object, text.as_ref()) {
             return Ok(None);
         }
-        let value = or_null(file.text.as_ref());
         let current = or_null(text.as_ref());
+        let value = file.value(object, &current);
         let version = stored.map(|found| found.version.get());
         if version == Some(file.version) {
             // Nothing was written since the export, so every difference is the file's edit.
@@ -212,7 +209,7 @@ impl Planner<'_> {
             let Some(file) = self.files.get(&object) else {
                 continue;
             };
-            let unmerged = with_import_record(or_null(file.text.as_ref()), &merged);
+            let unmerged = with_import_record(file.value(&object, &merged.current), &merged);
             if unmerged == merged.current {
                 continue;
             }
@@ -232,6 +229,10 @@ impl Planner<'_> {
         written.retain(|object, value| {
             *value != self.visible(object).cloned().map(Compact::from_text)
         });
+
+        if choice == ManualChanges::Overwrite {
+            self.name_lifted(&written, &mut plan);
+        }
 
         // Manual changes come first, because a long plan is cut. Deletions come last.
         let mut order = Vec::from_iter(written.keys());
@@ -265,6 +266,30 @@ impl Planner<'_> {
             }
         }
         plan
+    }
+
+    /// Overwriting manual changes ends no kill switch that is newer than its file. The planner refuses such a change set.
+    fn name_lifted(&self, written: &Written, plan: &mut api::SyncPlan) {
+        let values = written
+            .iter()
+            .map(|(object, value)| (object, value.as_deref()));
+        for one in lifted(self.view, &values.collect()) {
+            let known = self.files.get(&one.policy).map_or(0, |file| file.version);
+            if one.lift.retires()
+                || known >= one.record.version
+                || !self.caller.may_see(&one.policy)
+            {
+                continue;
+            }
+            plan.base = plan
+                .base
+                .min(Version::new(one.record.version - 1).unwrap_or_default());
+            plan.conflicts.push(build!(api::SyncConflict {
+                object: named(&one.policy),
+                text: format!("this {one}"),
+                remedy: "Run pennon export first, or keep manual changes.".into()
+            }));
+        }
     }
 
     /// Names the manual changes that stay, and leaves out the deletions of what their objects use, directly or not.
@@ -318,7 +343,7 @@ impl Planner<'_> {
         let applied = applier.applied(&file.text.as_ref()?.value(), kept)?;
         Some(File {
             text: Some(applied.into()),
-            version: file.version,
+            ..*file
         })
     }
 }

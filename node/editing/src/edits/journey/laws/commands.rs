@@ -218,10 +218,6 @@ impl Cluster {
             },
             Command::Enable => world.take(here, &Step::Switch(true)),
             Command::Disable => world.take(here, &Step::Switch(false)),
-            Command::Hold => world
-                .commit_with(vec![write(policy, Operation::Enable(false))], |origin| {
-                    origin.hold = true
-                }),
             Command::Delete => world.commit(vec![write(policy, Operation::Delete)]),
             Command::Put(variant) => {
                 let value =
@@ -265,12 +261,7 @@ impl Cluster {
                 let copy = ObjectId::policy(here.parse().unwrap(), COPY);
                 world.commit(vec![write(copy, Operation::Enable(true))])
             }
-            Command::Undo(back) => world.save(
-                world
-                    .editor()
-                    .undo(world.changes_at(past(back).1), false)
-                    .ok()?,
-            ),
+            Command::Undo(back) => world.undo(world.changes_at(past(back).1)),
             Command::UndoSince(back) => undo_since(world, here, &past(back).0),
             Command::UndoTo(back) => {
                 let then = crate::earlier::EarlierPolicy {

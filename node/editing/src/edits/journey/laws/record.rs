@@ -90,7 +90,7 @@ struct EnvironmentRecord {
     now: Situation,
     history: Vec<Entry>,
     waiting: Option<Entry>,
-    is_held: bool,
+    is_killed: bool,
     /// Whether splits may have different buckets: they came from another time or environment, or a guard chose new ones.
     has_several_salts: bool,
 }
@@ -342,7 +342,7 @@ impl Record {
             now: Situation::missing(),
             history: Vec::new(),
             waiting: None,
-            is_held: false,
+            is_killed: false,
             has_several_salts: false,
         };
         Self {
@@ -440,7 +440,7 @@ impl Record {
     pub(super) fn must_apply(&self, command: Command) -> bool {
         let environment = self.environment();
         match command {
-            Command::Enable | Command::Disable | Command::Hold | Command::Duplicate => true,
+            Command::Enable | Command::Disable | Command::Duplicate => true,
             Command::CopyRule(_) => true,
             Command::Cancel | Command::RollBack | Command::Keep | Command::StopExperiment => true,
             Command::Edit(_) | Command::Later(..) => environment.now.rollout.is_none(),
@@ -518,7 +518,7 @@ impl Record {
                 }
                 now.asked.is_on = true;
             }
-            Command::Disable | Command::Hold => {
+            Command::Disable => {
                 if stage == Stage::Missing {
                     now.stage = Stage::MerelyDisabled;
                 }
@@ -567,6 +567,9 @@ impl Record {
                 }
             }
             Command::Later(..) | Command::SwitchEnvironment | Command::Duplicate => {}
+        }
+        if matches!(command, Command::Promote | Command::UndoTo(_)) {
+            now.asked.is_on &= !self.environment().is_killed;
         }
         if let Some(rollout) = &now.rollout {
             self.rollouts[rollout.number].was_disabled |= !now.asked.is_on;
@@ -625,6 +628,16 @@ impl Record {
         if matches!(entry.command, Command::Cancel | Command::RollBack) {
             return Ok(());
         }
+        if matches!(entry.command, Command::Disable) {
+            return self.undo_disable(now, response);
+        }
+        // A later kill switch keeps the policy that the undo would delete.
+        if entry.before.stage == Stage::Missing
+            && response.has_kill_switch
+            && entry.after.asked == now.asked
+        {
+            return Ok(());
+        }
         let [old, new] =
             [&entry.after, &entry.before].map(|side| match is_same_rollout(side, now) {
                 true => side.asked.clone(),
@@ -634,6 +647,30 @@ impl Record {
         now.asked.merge(&old, &new, 0)?;
         if entry.before.stage == Stage::Missing && !response.has_policy {
             now.stage = Stage::Missing;
+        }
+        Ok(())
+    }
+
+    /// It restores the switch as the first of a row of disables found it.
+    fn undo_disable(&self, now: &mut Situation, response: Response) -> Result<(), Stop> {
+        let EnvironmentRecord {
+            history, is_killed, ..
+        } = self.environment();
+        if !is_killed {
+            return Ok(());
+        }
+        let is_disable = |entry: &&Entry| matches!(entry.command, Command::Disable);
+        let is_edit = |entry: &&Entry| matches!(entry.command, Command::Edit(_) | Command::Promote);
+        let is_plain = |entry: &&Entry| is_disable(entry) || is_edit(entry);
+        let row = Vec::from_iter(history.iter().rev().take_while(is_plain));
+        // After other commands, the record does not know which disable is in force.
+        let mut earlier = history.iter().rev().skip(row.len());
+        let is_alone = earlier.all(|entry| !is_disable(&entry) && entry.before.rollout.is_none());
+        let first = row.into_iter().rfind(is_disable).filter(|_| is_alone);
+        let first = first.ok_or(Stop::Skipped)?;
+        now.asked.is_on = first.before.asked.is_on;
+        if !response.has_policy {
+            *now = Situation::missing();
         }
         Ok(())
     }
@@ -685,8 +722,6 @@ fn replace(now: &mut Situation, asked: Asked) -> Result<(), Stop> {
 impl EnvironmentRecord {
     fn add(&mut self, entry: Entry, response: Response) -> Result<(), Stop> {
         match entry.command {
-            Command::Hold => self.is_held = true,
-            Command::Enable => self.is_held = false,
             Command::Land => {
                 let landed = self.waiting.take().unwrap();
                 self.has_several_salts |= !landed.is_undisturbed()
@@ -703,9 +738,14 @@ impl EnvironmentRecord {
             }
             _ => {}
         }
-        if self.is_held && entry.after.asked.is_on {
-            return Err(Stop::Violation("E3: it lifted a hold".into()));
+        let has_seen_it = matches!(
+            entry.command,
+            Command::Enable | Command::StartRollout(_) | Command::Undo(_)
+        );
+        if self.is_killed && entry.after.asked.is_on && !has_seen_it {
+            return Err(Stop::Violation("E5: it ended a kill switch".into()));
         }
+        self.is_killed = response.has_kill_switch;
         for earlier in self.history.iter_mut().chain(&mut self.waiting) {
             earlier.since.push(entry.command);
         }

@@ -19,6 +19,7 @@ use crate::edits::{EditError, Edited, effects, invalid, note};
 use crate::kinds::KindSpec;
 use crate::managed::{self, Owner, Owners};
 use crate::present::title;
+use crate::removals::Cause;
 use crate::warnings::Naming;
 use crate::{bookkeeping, shell, stored};
 
@@ -29,8 +30,6 @@ const REFUSALS_MAX: usize = 100;
 struct PeriodUndo<'a> {
     earlier: &'a Earlier,
     edit: &'a api::UndoSinceEdit,
-    /// Whether the environment refuses to retire a flag that is read.
-    protects_read_flags: bool,
     edited: Edited,
     /// The commands for what it leaves alone.
     remaining: Vec<String>,
@@ -52,7 +51,6 @@ impl Editor {
         let mut undo = PeriodUndo {
             earlier,
             edit,
-            protects_read_flags: stored::value(&self.view, &settings)["protect_read_flags"] == true,
             edited: Edited::default(),
             remaining: Vec::new(),
         };
@@ -193,6 +191,7 @@ impl Editor {
     /// Reviews the values, without those that the planner refuses.
     fn review_valid(&self, undo: &mut PeriodUndo<'_>) -> Result<api::Preview, EditError> {
         let earlier = undo.earlier;
+        self.spare_readers(&mut undo.edited);
         let Edited { values, notes } = &mut undo.edited;
         *values = self.changing(std::mem::take(values))?;
         notes.extend(self.lapsed_since(earlier, values));
@@ -319,13 +318,9 @@ impl Editor {
         if !self.caller.may_write(object) {
             return undo.leave(object, "this token may not change flag definitions");
         }
-        let is_retyped =
-            (then.value_type, then.is_integer()) != (current.value_type, current.is_integer());
-        if undo.protects_read_flags && (is_retyped || then.archived && !current.archived) {
-            return undo.leave(
-                object,
-                "read flags are protected from archiving and changes of type",
-            );
+        let mut in_use = self.in_use.iter();
+        if in_use.any(|one| one.object == *object && one.cause == Cause::ChangeOfType) {
+            return undo.leave(object, "a service reads it with its current type");
         }
         let mut flag = current;
         flag.value_type = then.value_type;
@@ -335,10 +330,8 @@ impl Editor {
         flag.archived = then.archived;
         let value = flag.to_json_like(&written);
         let text = value.to_string();
-        if let Some(lifted) = lifted(view, &BTreeMap::from([(object, Some(&*text))])).first() {
-            if lifted.record.hold {
-                undo.add_command("flag enable", &lifted.policy);
-            }
+        let lifts = lifted(view, &BTreeMap::from([(object, Some(&*text))]));
+        if let Some(lifted) = lifts.iter().find(|one| !one.lift.retires()) {
             return undo.leave(object, &format!("undoing that {lifted}"));
         }
         if !bookkeeping::serve_alike(view, flag, then) {
@@ -363,7 +356,7 @@ impl Editor {
             return undo.leave_running(object, owner);
         }
         let Ok(mut policy) = Policy::from_json(&then) else {
-            return self.undo_launch(object, current, undo);
+            return self.undo_launch(object, undo);
         };
         // A cancelled rollout can leave the same policy in another notation.
         if current.as_ref() == Some(&policy) {
@@ -406,17 +399,12 @@ impl Editor {
             .push((object.clone(), policy.to_json_like(&then)));
     }
 
-    /// Deletes a policy that was created in the period, or turns it off where its deletion could be refused.
-    fn undo_launch(&self, object: &ObjectId, current: Option<Policy>, undo: &mut PeriodUndo<'_>) {
+    /// Deletes a policy that was created in the period.
+    fn undo_launch(&self, object: &ObjectId, undo: &mut PeriodUndo<'_>) {
         if let Some(record) = self.view.kill_switch(object) {
             return undo.explain(object, &format!("it was {record}"));
         }
-        let kept = current.filter(|_| undo.protects_read_flags);
-        let value = kept.map_or(Value::Null, |mut policy| {
-            policy.enabled = false;
-            policy.to_json_like(&stored::value(&self.view, object))
-        });
-        undo.edited.values.push((object.clone(), value));
+        undo.edited.values.push((object.clone(), Value::Null));
     }
 }
 

@@ -1,0 +1,209 @@
+//! The undo of a disable: each flag gets back the state that its record says it had.
+
+use std::collections::BTreeMap;
+
+use pennon_client::api;
+use pennon_evaluator::Version;
+use pennon_evaluator::document::{Document, Policy};
+use pennon_raft_store::command::{Change, Kind, ObjectId, Refusal};
+use pennon_raft_store::plan::restore_off_variant;
+use pennon_raft_store::values::{BeforeDisable, KillSwitch, StoredValue, SwitchState};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::Editor;
+use crate::edits::{EditError, Edited, invalid, note};
+use crate::stored;
+use crate::warnings::stays_off;
+
+/// The record that a disable wrote, by policy.
+pub(super) type Disables = BTreeMap<ObjectId, KillSwitch>;
+
+fn record_in(change: &Change) -> Option<KillSwitch> {
+    KillSwitch::parse(change.value.as_deref()?).ok()
+}
+
+impl Editor {
+    /// The selected disables of a version. Those that are in force need no history.
+    pub(super) fn disables_at(
+        &self,
+        edit: &api::UndoEdit,
+        changes: &[(Change, api::Replaced)],
+    ) -> Disables {
+        let mut found = Disables::new();
+        for (change, before) in changes {
+            if change.object.kind() != Kind::KillSwitch {
+                continue;
+            }
+            let Some(record) = record_in(change) else {
+                continue;
+            };
+            // Otherwise an undo or a cancellation has brought the record back.
+            let earlier = before
+                .value()
+                .and_then(|value| KillSwitch::deserialize(value).ok());
+            let is_repetition = earlier.is_some_and(|earlier| earlier.is_same_disable(&record));
+            let is_first = record
+                .replaced
+                .as_ref()
+                .is_none_or(|before| before.version == edit.version);
+            if is_first || is_repetition {
+                found.insert(change.object.sibling(Kind::Policy), record);
+            }
+        }
+        let is_selected = |object: &ObjectId| {
+            self.caller.may_see(object) // I12
+                && edit.key.as_ref().is_none_or(|key| key == object.key())
+                && edit.environment.as_ref().is_none_or(|name| {
+                    object.environment().is_some_and(|key| key.as_str() == name)
+                })
+        };
+        for environment in self.view.environments() {
+            for (object, stored) in self.view.objects(Kind::KillSwitch, Some(environment), None) {
+                if stored.version.get() >= edit.version
+                    && is_selected(object)
+                    && let Ok(record) = KillSwitch::parse(&stored.value)
+                    && record
+                        .replaced
+                        .as_ref()
+                        .is_some_and(|one| one.version == edit.version)
+                {
+                    found.insert(object.sibling(Kind::Policy), record);
+                }
+            }
+        }
+        found
+    }
+
+    /// Returns the version of the latest record that it ends. A flag that has a later kill switch stays off.
+    pub(super) fn undo_disables(
+        &self,
+        disables: &Disables,
+        edited: &mut Edited,
+    ) -> Result<u64, EditError> {
+        let mut base = 0;
+        let mut later = None;
+        for (policy, record) in disables {
+            self.check_access(policy)?;
+            match self.view.kill_switch(policy) {
+                Some(current) if current.is_same_disable(record) => {
+                    base = base.max(current.version);
+                    self.undo_disable(policy, record, edited)?;
+                }
+                Some(current) => {
+                    edited.notes.push(stays_off(policy, &current));
+                    later = Some((policy, current));
+                }
+                None => {
+                    let message = format!("the kill switch of the {policy} has already ended");
+                    edited.notes.push(note(message));
+                }
+            }
+        }
+        if let (Some((policy, record)), true) = (later, edited.values.is_empty()) {
+            let why = format!(
+                "the {policy} has a later kill switch, so undo that first: it was {record}"
+            );
+            return Err(EditError::Refused(
+                Refusal::KillSwitch(policy.clone(), why).into(),
+            ));
+        }
+        Ok(base)
+    }
+
+    fn undo_disable(
+        &self,
+        object: &ObjectId,
+        record: &KillSwitch,
+        edited: &mut Edited,
+    ) -> Result<(), EditError> {
+        let before = match &record.replaced {
+            Some(before) => before.clone(),
+            None => self.before_unrecorded(object, record)?,
+        };
+        let flag = object.key();
+        let record_id = object.sibling(Kind::KillSwitch);
+        if let Some(earlier) = before.record {
+            let message =
+                format!("{flag} stays off, and gets back its kill switch: it was {earlier}");
+            edited.notes.push(note(message));
+            edited.values.push((record_id, json!(earlier)));
+            return Ok(());
+        }
+        let written = stored::value(&self.view, object);
+        let mut policy = Policy::from_stored(&written)?;
+        if let Some(replaced) = &before.off_variant {
+            restore_off_variant(&self.flag_of(object)?, &mut policy, replaced);
+        }
+        policy.enabled = before.state == SwitchState::On;
+        let value = if before.state == SwitchState::NoPolicy && self.is_placeholder(object)? {
+            Value::Null
+        } else {
+            policy.to_json_like(&written)
+        };
+        if !policy.enabled {
+            let message =
+                format!("{flag} was not on before the disable, so only its kill switch ends");
+            edited.notes.push(note(message));
+            edited.values.push((record_id, Value::Null));
+        }
+        if value != written {
+            edited.values.push((object.clone(), value));
+        }
+        Ok(())
+    }
+
+    /// What a disable below feature level 16 replaced, from the history.
+    fn before_unrecorded(
+        &self,
+        policy: &ObjectId,
+        record: &KillSwitch,
+    ) -> Result<BeforeDisable, EditError> {
+        let at = |object: &ObjectId, version: Version| {
+            let found = (self.history)(object, version)?;
+            found
+                .filter(|change| change.version == version)
+                .ok_or_else(|| {
+                    invalid(format!(
+                        "the history no longer says what the {policy} was before its disable; \
+                     if it was on, enable it"
+                    ))
+                })
+        };
+        let id = policy.sibling(Kind::KillSwitch);
+        let mut first = at(&id, Version::new(record.version).unwrap_or_default())?;
+        let mut earlier = None;
+        while let Some(version) = first.previous {
+            let previous = at(&id, version)?;
+            earlier = record_in(&previous).filter(|one| !one.is_same_disable(record));
+            if earlier.is_some() {
+                break;
+            }
+            first = previous;
+        }
+        let mut before = BeforeDisable {
+            version: first.version.get(),
+            state: SwitchState::Off,
+            record: earlier.map(Box::new),
+            off_variant: None,
+        };
+        let written = (self.history)(policy, first.version)?;
+        let Some(written) = written.filter(|change| change.version == first.version) else {
+            return Ok(before);
+        };
+        let Some(version) = written.previous else {
+            before.state = SwitchState::NoPolicy;
+            return Ok(before);
+        };
+        let [old, new] =
+            [at(policy, version)?, written].map(|change| Policy::parse_stored(&change.value?).ok());
+        // A guard's rollback also changes the rules, and what it replaced must not come back.
+        if let Some((old, new)) = old.zip(new)
+            && old.enabled
+            && (old.rules, old.default) == (new.rules, new.default)
+        {
+            before.state = SwitchState::On;
+        }
+        Ok(before)
+    }
+}
