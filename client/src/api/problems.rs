@@ -1,6 +1,7 @@
 //! Error responses (RFC 9457). A body is a [`Problem`] plus the fields of its type.
 
 use pennon_evaluator::Version;
+use pennon_evaluator::lint::Warning;
 use serde_json::{Map, Value};
 
 #[cfg(feature = "schema")]
@@ -109,6 +110,12 @@ api_types! {
         users: Vec<String>,
         /// The referenced object.
         object: super::ObjectName,
+    }
+
+    /// The current state does not allow the write.
+    struct WrongStateProblem {
+        /// The flags that services would lose, and the data that would be deleted.
+        losses?: Vec<Warning> as "Vec<schema::Warning>",
     }
 
     /// The node is too stale.

@@ -710,9 +710,10 @@ mod tests {
             (&[], &["a"], &["a", "b"], &["*"]);
         for (kind, right, wrong) in [
             ("admin", vec![none], vec![one, every]),
-            ("writer", vec![one, two, every], vec![none]),
-            ("server", vec![one], vec![none, two, every]),
-            ("browser", vec![one], vec![none, two, every]),
+            // The deletion of its last environment leaves a token with none.
+            ("writer", vec![none, one, two, every], vec![]),
+            ("server", vec![none, one], vec![two, every]),
+            ("browser", vec![none, one], vec![two, every]),
         ] {
             for these in right {
                 assert!(token(kind, these).is_empty(), "{kind} {these:?}");

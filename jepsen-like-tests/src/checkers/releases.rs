@@ -25,11 +25,11 @@ pub enum Rule {
     Reopened,
     /// An enable neither ran nor was recorded as lapsed.
     Untraced,
-    /// Something other than an explicit enable lifted a hold.
+    /// Something other than an explicit enable lifted a kill switch.
     Lifted,
 }
 
-/// A flag that was disabled with a hold, and then written in every way.
+/// A flag that was disabled, and then written in every way.
 #[derive(Clone, Debug, Default)]
 pub struct Hold {
     /// The flag.
@@ -38,7 +38,7 @@ pub struct Hold {
     pub held: u64,
     /// The version of the explicit enable in the policy's history.
     pub enabled: Option<u64>,
-    /// The versions at which its history has the flag on, deleted, archived or with another off value.
+    /// The versions at which its history has the flag on, or with another off value.
     pub lifts: Vec<u64>,
 }
 

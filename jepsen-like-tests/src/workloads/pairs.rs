@@ -82,8 +82,7 @@ fn objects(environment: &str, pair: usize, token: &str) -> [(&'static str, Strin
         sum.wrapping_mul(31).wrapping_add(byte.into())
     });
     let (share, key) = (share % 100, key(pair));
-    let flag =
-        json!({"type": "string", "variants": {"value": token, "off": "off"}, "off_variant": "off"});
+    let flag = json!({"type": "string", "variants": {"value": token, "off": "off"}, "off_variant": "off", "server_only": true});
     let policy = json!({"enabled": share % 10 > 0,
         "rules": [{"id": token, "when": [{"op": "in_segment", "values": [key]}], "serve": {"variant": "value"}}],
         "default": {"rollout": {"weights": [{"variant": "value", "weight": share},

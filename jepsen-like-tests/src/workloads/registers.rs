@@ -63,7 +63,7 @@ pub struct Plan {
 
 /// The FlagConfig that holds a value.
 pub fn flag_config(value: &str) -> Value {
-    json!({"type": "string", "variants": {"value": value}, "off_variant": "value"})
+    json!({"type": "string", "variants": {"value": value}, "off_variant": "value", "server_only": true})
 }
 
 /// The value that a FlagConfig holds.

@@ -33,6 +33,14 @@ pub(super) fn adapt(exchange: &mut Exchange) {
     if let Some(response) = exchange.response.as_object_mut() {
         response.remove("warnings");
     }
+    // A hold had a line of its own beside that of its policy. `its_hold_is_a_kill_switch` reads that record.
+    if exchange.path.starts_with("/v1/audit")
+        && let Some(lines) = exchange.response["items"].as_array_mut()
+    {
+        let policies = lines.iter().filter(|line| line["kind"] == "policy");
+        let switched = Vec::from_iter(policies.map(|line| line["version"].clone()));
+        lines.retain(|line| line["kind"] != "kill-switch" || !switched.contains(&line["version"]));
+    }
 }
 
 pub(super) async fn its_history_and_its_safeguards_are_the_same_from_each_source(
@@ -44,7 +52,7 @@ pub(super) async fn its_history_and_its_safeguards_are_the_same_from_each_source
         released.replay("alerts").await;
         for place in PLACES {
             its_history_has_the_tags_of_apply(&released, place).await;
-            its_hold_refuses_a_deletion(&released, place).await;
+            its_hold_is_a_kill_switch(&released, place).await;
             its_schema_refuses_a_wrong_value(&released, place).await;
             an_enable_ends_its_open_pause(&released, place).await;
         }
@@ -57,12 +65,12 @@ async fn its_history_has_the_tags_of_apply(released: &Released, place: &str) {
     assert_eq!(history["items"][0]["agreed"], json!([7, u32::MAX]));
 }
 
-async fn its_hold_refuses_a_deletion(released: &Released, place: &str) {
+async fn its_hold_is_a_kill_switch(released: &Released, place: &str) {
     let path = format!("{COMPAT}/policies/held-{place}");
-    let version = released.get(&path).await["version"].as_u64().unwrap();
-    let answer = released
-        .send("token", Call::delete(path).if_at(version))
-        .await;
+    let mut policy = released.get(&path).await;
+    policy["value"]["enabled"] = json!(true);
+    let enable = Call::put(&path, &policy["value"]).if_at(policy["version"].as_u64().unwrap());
+    let answer = released.send("token", enable).await;
     assert_eq!(answer.json()["code"], "kill-switch", "{}", answer.shown());
 }
 

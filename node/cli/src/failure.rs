@@ -403,9 +403,10 @@ impl Failure {
                 "An editor can add --request-approval, except to a restore. \
                  An admin can use --override --reason TEXT.",
             ),
-            (Exit::Conflict, _) if failure.is(Code::KillSwitch) => {
-                failure.hint("A write that leaves the flag off, with its off value, passes. When the incident is over, run pennon flag enable.")
-            }
+            (Exit::Conflict, _) if failure.is(Code::KillSwitch) => failure.hint(
+                "A write that leaves the flag off, with its off value, passes. \
+                     When the incident is over, undo the disable, or run pennon flag enable.",
+            ),
             (Exit::Denied, _) if error.status() == Some(401) => failure.hint(
                 "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
             ),

@@ -5,7 +5,7 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 
-use crate::stored;
+use crate::{stored, visibility};
 
 /// A longer value is not parsed, and counts as a real change.
 const LEN_MAX: usize = 256 << 10;
@@ -17,10 +17,16 @@ pub fn is_put(before: &Machine, object: &ObjectId, text: &str) -> bool {
     };
     match object.kind() {
         _ if old.len().max(text.len()) > LEN_MAX => false,
-        Kind::Flag => match [old, text].map(Flag::parse) {
-            [Ok(old), Ok(new)] => serve_alike(before, old, new),
-            _ => false,
-        },
+        Kind::Flag => {
+            let Ok(mut written) = serde_json::from_str(text) else {
+                return false;
+            };
+            visibility::complete(&mut written, &stored::value(before, object));
+            match [old, &written.to_string()].map(Flag::parse) {
+                [Ok(old), Ok(new)] => serve_alike(before, old, new),
+                _ => false,
+            }
+        }
         Kind::Segment => match [old, text].map(Segment::parse) {
             [Ok(mut old), Ok(new)] => {
                 old.project.clone_from(&new.project);

@@ -451,9 +451,9 @@ fn forbid_unknown_fields(schema: &mut Value) {
     }
 }
 
-/// A boolean flag, off by default.
+/// A boolean flag, off by default, that browsers may see.
 pub(crate) fn flag() -> Value {
-    json!({ "type": "boolean", "variants": { "on": true, "off": false }, "off_variant": "off" })
+    json!({ "type": "boolean", "variants": { "on": true, "off": false }, "off_variant": "off", "server_only": false })
 }
 
 /// A policy that serves one variant.

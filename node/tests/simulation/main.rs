@@ -310,7 +310,7 @@ fn request(writes: Vec<RequestedWrite>) -> Request {
     }
 }
 
-const FLAG: &str = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
+const FLAG: &str = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off","server_only":false}"#;
 const POLICY: &str = r#"{"enabled":true,"default":{"variant":"on"}}"#;
 
 fn first_writes() -> Request {

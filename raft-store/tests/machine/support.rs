@@ -11,8 +11,7 @@ use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, SnapshotRecord};
 use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 
-pub(crate) const FLAG: &str =
-    r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
+pub(crate) const FLAG: &str = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off","server_only":false}"#;
 pub(crate) const POLICY: &str = r#"{"enabled":true,"default":{"variant":"on"}}"#;
 
 /// An empty machine at the floor, without the entry that raised it.

@@ -1,4 +1,4 @@
-//! Disables flags with a hold, and keeps trying to lift the holds, so that the attempts meet later leaders.
+//! Disables flags, and keeps trying to lift their kill switches, so that the attempts meet later leaders.
 
 use std::sync::{MutexGuard, PoisonError};
 
@@ -15,17 +15,15 @@ use crate::http1::Call;
 const EXPLICIT: &str = "explicit";
 const HOLDS_MAX: usize = 4;
 
-/// The writes that would lift a hold.
-fn attempts(flag: &str) -> [Value; 4] {
-    let definition = |off: &str, archived: bool| {
-        let value = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": off, "archived": archived});
-        json!({"op": "put", "kind": "flag", "key": flag, "value": value})
-    };
+/// Writes that would lift a kill switch, by authors who have not seen it.
+fn attempts(flag: &str) -> [Value; 3] {
+    let policy = |value: Value| json!({"op": "put", "kind": "policy", "environment": "releases", "key": flag, "value": value});
+    let definition =
+        json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "on"});
     [
-        json!({"op": "put", "kind": "policy", "environment": "releases", "key": flag, "value": {"enabled": true, "default": {"variant": "on"}}}),
-        json!({"op": "delete", "kind": "policy", "environment": "releases", "key": flag}),
-        definition("off", true),
-        definition("on", false),
+        policy(json!({"enabled": true, "default": {"variant": "on"}})),
+        policy(json!({"enabled": false, "default": {"variant": "on"}, "off_variant": "on"})),
+        json!({"op": "put", "kind": "flag", "key": flag, "value": definition}),
     ]
 }
 
@@ -63,7 +61,7 @@ impl Releases {
 
     async fn add_hold(&self, flag: String) -> Option<()> {
         self.create_flag(&flag).await?;
-        let path = format!("{ENVIRONMENT}/flags/{flag}:disable?hold=true");
+        let path = format!("{ENVIRONMENT}/flags/{flag}:disable");
         let held = self.post("author", path, json!({})).await?["version"].as_u64()?;
         self.holds().push(Hold {
             flag,
@@ -84,8 +82,8 @@ impl Releases {
             for line in history["items"].as_array().into_iter().flatten() {
                 let (after, version) = (&line["after"], line["version"].as_u64().unwrap_or(0));
                 let is_lifted = match line["kind"].as_str() {
-                    Some("policy") => after["enabled"] != false,
-                    Some("flag") => after["archived"] == true || after["off_variant"] != "off",
+                    Some("policy") => after["enabled"] != false || after["off_variant"] == "on",
+                    Some("flag") => after["off_variant"] != "off",
                     _ => false,
                 };
                 if line["reason"]

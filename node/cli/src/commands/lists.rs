@@ -319,8 +319,8 @@ pub(crate) async fn history(
 fn flag_type(value: &Value) -> Result<Cell, Failure> {
     let flag: FlagConfig = decode(value)?;
     Ok(match flag.server_only {
-        Some(true) => format!("{} (server-only)", flag.r#type).into(),
-        _ => flag.r#type.into(),
+        Some(true) => flag.r#type.into(),
+        _ => format!("{} (browser)", flag.r#type).into(),
     })
 }
 

@@ -110,8 +110,16 @@ async fn greet_and_raise(membership: &Membership) -> Result<(), OldMember> {
     let mut statuses = membership.raft.statuses();
     let elected = statuses.wait_for(|status| status.role == Role::Leader);
     let leads = matches!(timeout(ROUND_VALIDITY, elected).await, Ok(Ok(_)));
-    if leads {
-        upgrade::raise(membership, FLOOR).await;
+    if !leads {
+        return Ok(());
     }
+    // A new cluster goes to its level in one step, so that its first write does not race with a second raise.
+    let mut level = FLOOR;
+    if hellos.len() + 1 == members.len()
+        && let Some(known) = upgrade::known_to_all(membership, Instant::now() + GREETING_MAX).await
+    {
+        level = level.max(known);
+    }
+    upgrade::raise(membership, level).await;
     Ok(())
 }

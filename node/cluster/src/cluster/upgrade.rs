@@ -88,7 +88,7 @@ pub(super) async fn raise(membership: &Membership, level: u32) {
 }
 
 /// The highest level that every member knows; `None` when one of them does not answer.
-async fn known_to_all(membership: &Membership, deadline: Instant) -> Option<u32> {
+pub(super) async fn known_to_all(membership: &Membership, deadline: Instant) -> Option<u32> {
     let status = membership.raft.status();
     let asked = status.members.iter().map(|member| async move {
         match member.id == membership.node {

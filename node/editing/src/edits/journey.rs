@@ -199,15 +199,19 @@ impl Taken<'_> {
 
     fn check_disabled_serves_off(&self) {
         let policy = self.after.policy(self.environment);
-        let is_disabled = policy.is_some_and(|policy| !policy.enabled);
-        assert!(is_disabled || !matches!(self.step, Step::Switch(false)));
-        let off = Some(self.after.flag())
-            .filter(|flag| !flag.archived)
-            .map(|flag| flag.off_variant);
+        let Some(policy) = policy.filter(|policy| !policy.enabled) else {
+            assert!(!matches!(self.step, Step::Switch(false)));
+            return;
+        };
+        let flag = self.after.flag();
+        let off = (!flag.archived).then(|| policy.off(&flag).to_owned());
         assert!(
-            !is_disabled || self.results().values().all(|got| *got == off),
+            self.results().values().all(|got| *got == off),
             "a disabled flag is served"
         );
+        if matches!(self.step, Step::Switch(false)) {
+            assert_ne!(off.as_deref(), Some("caller-default"));
+        }
     }
 
     fn check_managed_rules_have_owners(&self) {

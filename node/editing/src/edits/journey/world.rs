@@ -111,7 +111,7 @@ impl World {
     pub(super) fn new() -> Self {
         let mut world = Self::empty();
         world.apply(&Command::Raise(FEATURE_LEVEL));
-        let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+        let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off", "server_only": false});
         let mut writes =
             Vec::from(ENVIRONMENTS.map(|key| put(ObjectId::environment_object(key), "{}")));
         writes.push(put(ObjectId::flag(FLAG), flag));

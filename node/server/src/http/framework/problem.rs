@@ -305,8 +305,9 @@ static MEANINGS: [Meaning; 27] = [
         code: Code::WrongState,
         status: StatusCode::CONFLICT,
         title: "the current state does not allow this",
-        explanation: "Nothing was changed. `detail` says where the pending change stands, or quotes the kill switch that the write would lift.",
-        schema: "Problem",
+        explanation: "Nothing was changed. `detail` says where the pending change stands, or quotes the kill switch that the write would lift. \
+         `losses` lists what it would take from a service, or delete.",
+        schema: "WrongStateProblem",
     },
     Meaning {
         slug: Slug::Internal,

@@ -15,7 +15,6 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{PendingAction, PendingChange};
-use serde_json::json;
 
 use crate::core::losses::{self, Accepted, Assessment, Loss};
 use crate::http::framework::call::Call;
@@ -90,7 +89,9 @@ fn refusal(refused: &[&Loss], is_stored: bool) -> Problem {
     }
     let code = Code::parse(&listed[0].code).unwrap_or(Code::FlagInUse);
     let problem = Problem::new(Slug::WrongState, parts).with_code(code);
-    problem.with(json!({"losses": listed}))
+    problem.with(build!(api::WrongStateProblem {
+        losses: Some(listed)
+    }))
 }
 
 /// Adds an assessment to a review, which refuses nothing.

@@ -526,7 +526,14 @@ mod tests {
             let own = specs.iter().flat_map(|spec| spec.query);
             let mut settable = BTreeSet::from_iter(own.map(|name| name.trim_start_matches("r#")));
             if specs.iter().any(|spec| spec.effect == Effect::Write) {
-                settable.extend(["reason", "at", "approval", "ack"]);
+                settable.extend([
+                    "reason",
+                    "at",
+                    "approval",
+                    "ack",
+                    "remove_in_use",
+                    "delete_data",
+                ]);
             }
             let mut accepted = BTreeSet::from_iter(route.params().map(|param| param.name));
             accepted.retain(|name| settable.contains(name) || !shared.contains(name));

@@ -277,7 +277,8 @@ fn a_dropped_flag_is_named_until_it_is_pruned_and_can_return() {
 fn pruning_spares_local_edits_and_what_is_in_use() {
     let requires = json!([{"flag": "f", "variants": ["on"]}]);
     for (key, field, local, named, forced) in [
-        ("f", "enabled", json!(false), "f dropped!", "f pruned"),
+        // A disable is no edit: a killed feature can be retired.
+        ("f", "enabled", json!(false), "f pruned", "f pruned"),
         (
             "f",
             "default",
