@@ -154,7 +154,7 @@ async fn a_kill_switch_does_not_wait_for_a_member_that_is_down() {
             let mut cluster = ThreeNodes::unpack(archive);
             cluster.start(&running).await;
             let released = &cluster.released;
-            released.run("flag disable split -e compat --hold --reason Incident --timeout 5s");
+            released.run("flag disable split -e compat --reason Incident --timeout 5s");
             let switch = released.get("/v1/environments/compat/kill-switches/split");
             assert!(switch.await.to_string().contains("Incident"));
             cluster.await_agreement(&running).await;

@@ -43,7 +43,8 @@ fn a_backup_is_taken_checked_and_restored() {
     );
 
     node.run("flag create other --type boolean").exits(0);
-    node.run("flag disable web/new:ui --env prod").exits(0);
+    node.run("flag rollout web/new:ui --env prod on=10")
+        .exits(0);
     let look = node.run_with("restore --dry-run", &[name]).exits(0);
     assert!(
         look.out

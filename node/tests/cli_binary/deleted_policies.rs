@@ -78,8 +78,8 @@ fn resuming_shows_a_difference_until_the_targeting_is_restored() {
     let version = node.run("policy get f -e e -o json").json()["version"].take();
     let enable = pending(&node, ENABLE);
     node.run("policy delete f -e e --force").exits(0);
-    // This creates a policy that serves on to everyone.
-    node.run("flag disable f -e e").exits(0);
+    node.run(r#"policy put f -e e --value {"enabled":false,"default":{"variant":"on"}}"#)
+        .exits(0);
     let resume = format!("pending resume {enable} --dry-run");
     node.run(&resume).exits(0).complains(UNTARGETED);
     node.run(&format!("policy undo f -e e --to {version}"))

@@ -24,7 +24,7 @@ impl Laptop {
             cluster.run(&format!("flag enable {flag} -e prod")).exits(0);
         }
         cluster
-            .run("env edit prod --require-approval true --protected true --hold-disables true")
+            .run("env edit prod --require-approval true --protected true")
             .exits(0);
         let folder = Folder::new();
         folder
@@ -94,7 +94,7 @@ fn an_override_lasts_until_its_file_is_saved_and_clients_follow_a_restart() {
         "flag disable b",
         "flag enable b",
         "flag disable b",
-        "flag disable a --hold",
+        "flag disable a",
     ] {
         laptop.run(line);
     }
@@ -245,7 +245,7 @@ fn an_export_writes_only_the_overrides() {
         .prints("2 files written");
     assert!(read(POLICY).contains(r#""enabled": false"#));
     let environment = read("flags/environments/prod/environment.json");
-    for field in ["live", "require_approval", "hold_disables", "protected"] {
+    for field in ["live", "require_approval", "protected"] {
         assert!(environment.contains(field), "{environment}");
     }
     assert_eq!(read("flags/pennon.json"), marker);

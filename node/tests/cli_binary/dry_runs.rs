@@ -196,7 +196,7 @@ fn apply_and_import_fail_where_their_writes_would() {
 }
 
 #[test]
-fn apply_names_the_experiment_that_it_ends_and_the_flags_that_it_turns_on() {
+fn apply_names_the_experiment_that_it_ends() {
     let (node, directory) = (node(), tempfile::tempdir().unwrap());
     let root = directory.path().display();
     node.run(&format!("export -f {root}")).exits(0);
@@ -206,11 +206,8 @@ fn apply_names_the_experiment_that_it_ends_and_the_flags_that_it_turns_on() {
     }
     node.run("experiment start x -e prod --flag f --control off --metric buy")
         .exits(0);
-    node.run("flag disable f -e prod").exits(0);
     let apply = format!("apply --force --yes -f {root}");
     for said in [dry(&node, &apply), node.run(&apply)] {
-        said.exits(0)
-            .prints("removes the rule of experiment x")
-            .complains("this enables f in prod, which was disabled");
+        said.exits(0).prints("removes the rule of experiment x");
     }
 }

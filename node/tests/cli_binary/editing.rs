@@ -195,7 +195,7 @@ async fn reported_usage_survives_a_restart_and_a_silent_client_makes_it_unknown(
 }
 
 #[test]
-fn edits_keep_a_flag_server_only_and_showing_it_is_announced() {
+fn edits_keep_a_flag_hidden_until_it_is_shown() {
     let node = node();
     let is_hidden = || node.run("flag get h -o json").json()["value"]["server_only"] == true;
     for line in [
@@ -208,9 +208,9 @@ fn edits_keep_a_flag_server_only_and_showing_it_is_announced() {
         node.run(line).exits(0);
         assert!(is_hidden(), "{line}");
     }
-    node.run("flag list").prints("boolean (server-only)");
+    assert!(!node.run("flag list").out.contains("(browser)"));
     let shown = node.run("flag visibility h all -o json").exits(0).json();
-    assert_eq!(shown["warnings"][0]["code"], "visible-to-browsers");
+    node.run("flag list").prints("boolean (browser)");
     assert!(!is_hidden());
     node.run(&format!("undo {}", shown["version"])).exits(0);
     assert!(is_hidden());
@@ -248,14 +248,14 @@ fn an_unleash_percentage_and_its_variants_are_edited_with_the_flag() {
 }
 
 #[test]
-fn disabling_a_flagd_flag_says_that_the_code_decides() {
+fn disabling_a_flagd_flag_says_that_it_serves_false() {
     let node = node();
     let flag =
         json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
     import(&node, "flagd", json!({"flags": {"d": flag}}));
     node.run("flag disable d -e a")
         .exits(0)
-        .complains("the default in their code");
+        .complains("serves variant off (false)");
 }
 
 #[test]

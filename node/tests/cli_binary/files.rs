@@ -97,7 +97,8 @@ fn a_reason_does_not_make_a_kill_switch_a_change_from_files() {
     here.run("apply --yes --keep")
         .exits(0)
         .prints("nothing to apply");
-    here.run("apply --yes --force").exits(0);
+    here.write("flags/second.json", BOOLEAN);
+    here.run("apply --yes --keep").exits(0);
     let audit = here.node.run("audit -o json").exits(0).json();
     assert_eq!(audit["items"][0]["from_files"], true);
     assert_eq!(audit["items"][1]["from_files"], false);
@@ -139,9 +140,9 @@ fn a_flag_that_somebody_switched_off_is_not_switched_on_by_files() {
         .exits(0)
         .prints("nothing to apply");
     here.run("apply --yes --force")
-        .exits(0)
-        .prints("0 to create, 1 to change");
-    assert_eq!(policy()["enabled"], true);
+        .exits(4)
+        .complains("incident 42");
+    here.node.run("flag enable web/new:ui --env prod").exits(0);
     here.run("apply --yes").exits(0).prints("no differences");
 
     // An export brings it into the file, and whoever puts the file back undoes nothing.
@@ -158,7 +159,7 @@ fn a_flag_that_somebody_switched_off_is_not_switched_on_by_files() {
     here.run("diff").exits(0);
     std::fs::write(here.path(POLICY), before).unwrap();
     here.run("apply --yes").exits(4).complains("incident 43");
-    here.run("apply --yes --force").exits(0);
+    here.node.run("flag enable web/new:ui --env prod").exits(0);
 
     // So it is with what was deleted, until an export knows of it.
     here.node.run("flag delete second").exits(0);
@@ -397,7 +398,9 @@ fn pruning_keeps_what_a_kept_policy_uses() {
     // Only kinds that have files are pruned.
     here.write("environments/prod/segments/other.json", "{}");
     here.run("apply --yes").exits(0);
-    here.node.run("flag disable second --env prod").exits(0);
+    here.node
+        .run("flag rollout second --env prod on=10")
+        .exits(0);
     for (name, _) in files {
         std::fs::remove_file(here.path(name)).unwrap();
     }

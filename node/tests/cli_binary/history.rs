@@ -289,8 +289,12 @@ fn what_a_flag_does_somewhere_is_looked_up_and_taken_back_by_its_own_name() {
     node.run(&format!("flag undo f --to {on}"))
         .exits(0)
         .complains("pennon flag undo f --env ENV --to VERSION");
+    // That version does not show that its author has seen the kill switch.
     node.run(&format!("flag undo f --env prod --to {on}"))
-        .exits(0);
+        .exits(4)
+        .complains("undo the disable");
+    let off = version(&node, "policy get f --env prod");
+    node.run(&format!("undo {off}")).exits(0);
     node.run("eval f --env prod --subject u")
         .exits(0)
         .prints("f = true");

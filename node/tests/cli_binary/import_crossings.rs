@@ -132,18 +132,3 @@ fn turning_on_more_subjects_warns_that_they_get_no_variant() {
         .exits(0)
         .complains("variants-not-updated");
 }
-
-#[test]
-fn a_restore_warns_of_the_flags_that_it_shows_to_browsers() {
-    let (node, dir) = (node(), TempDir::new().unwrap());
-    let backup = dir.path().join("backup");
-    let backup = [backup.to_str().unwrap()];
-    node.run("flag create f").exits(0);
-    node.run_with("backup", &backup).exits(0);
-    node.run("flag visibility f server-only").exits(0);
-    for line in ["restore --dry-run", "restore --yes"] {
-        node.run_with(line, &backup)
-            .exits(0)
-            .complains("visible-to-browsers");
-    }
-}

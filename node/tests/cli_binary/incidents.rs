@@ -125,52 +125,20 @@ fn a_disable_of_a_flag_that_is_off_holds_back_its_file() {
     for line in ["flag list -e prod", "explain f -e prod --subject u"] {
         site.run(line).exits(0).prints("INC-1");
     }
-    site.apply("--force").exits(0).complains("INC-1");
-    assert!(site.is_on("f"));
+    site.apply("--force").exits(4).complains("INC-1");
+    assert!(!site.is_on("f"));
 }
 
 #[test]
-fn only_an_explicit_enable_lifts_a_hold() {
-    let site = Site::new();
-    site.all(&["backup DIR/backup", "env edit prod --hold-disables true"]);
-    let version = site.version("flag disable --tag web -e prod --reason INC-2");
-    let records = site.run("kill-switch list -e prod -o json").exits(0).json();
-    assert_eq!(
-        [0, 1].map(|n| &records["items"][n]["version"]),
-        [&json!(version); 2]
-    );
-    for line in [
-        r#"policy put f -e prod --value {"enabled":true,"default":{"variant":"on"}}"#,
-        "policy delete f -e prod",
-        "flag archive f",
-        "flag edit f --off-variant on",
-        "rollout start f -e prod --steps 5,100 --every 1h",
-        &format!("undo {version} --force"),
-    ] {
-        site.run(line).exits(4).complains("INC-2");
-    }
-    site.run("flag rollout f -e prod on=10").exits(0);
-    site.apply("--force");
-    site.run("restore DIR/backup --yes --force")
-        .exits(0)
-        .complains("skipped the policy f in prod");
-    assert!(!site.is_on("f") && !site.is_on("g"));
-    site.run("flag enable f -e prod")
-        .exits(0)
-        .complains("INC-2");
-    assert!(site.is_on("f"));
-}
-
-#[test]
-fn undo_lifts_a_later_kill_switch_only_by_force() {
+fn an_undo_leaves_a_later_kill_switch_even_by_force() {
     let site = Site::new();
     let first = site.version("flag disable f -e prod");
     site.run("flag disable f -e prod --reason INC-3").exits(0);
     site.run(&format!("undo {first}"))
         .exits(4)
         .complains("INC-3");
-    site.run(&format!("undo {first} --force")).exits(0);
-    assert!(site.is_on("f"));
+    site.run(&format!("undo {first} --force")).exits(4);
+    assert!(!site.is_on("f"));
 }
 
 #[test]
@@ -375,7 +343,7 @@ fn a_plain_apply_cancels_its_reverted_schedule() {
 fn going_back_names_the_flags_that_come_on_and_the_records_that_return() {
     let site = Site::new();
     let before = site.version("policy get g -e prod");
-    let held = site.version("flag disable f -e prod --hold --reason INC-5");
+    let held = site.version("flag disable f -e prod --reason INC-5");
     site.run("flag rollout f -e prod on=10 --dry-run")
         .exits(0)
         .complains("INC-5");
@@ -389,9 +357,9 @@ fn going_back_names_the_flags_that_come_on_and_the_records_that_return() {
         .exits(0)
         .complains("this enables disabled flags: g in prod");
     assert!(!site.is_on("f"));
-    site.run("audit -e prod")
+    site.run("kill-switch list -e prod")
         .exits(0)
-        .prints("held until it is enabled");
+        .prints("INC-5");
     site.run("undo --since 1d -e prod --yes")
         .exits(1)
         .complains("did not exist");

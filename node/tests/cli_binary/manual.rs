@@ -433,7 +433,7 @@ const OUTCOMES: [(&str, &str, &[&str]); 29] = [
         &["OWNER one-page Targeted", "TYPE ranking Not set up"],
     ),
     ("See what one subject", "", &["one-page true on TARGET"]),
-    ("[Hide a flag", "flag list", &["string (server-only)"]),
+    ("[Show a flag", "flag list", &["string (browser)"]),
     (
         "Fill a segment",
         "segment get beta",

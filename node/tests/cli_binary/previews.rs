@@ -92,7 +92,6 @@ fn a_deleted_environment_leaves_no_pending_change_or_file() {
 fn safeguards_stop_the_deletion() {
     for (safeguard, complaint) in [
         ("env edit pr-17 --protected true", "protected"),
-        ("flag disable half -e pr-17 --hold", "hold"),
         ("env edit pr-17 --require-approval true", "approval"),
     ] {
         let node = with_copy();

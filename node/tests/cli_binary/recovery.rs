@@ -197,7 +197,7 @@ fn doctor_names_the_kill_switch_of_a_returning_member_until_it_is_repeated() {
     }
     let backup = at(old_api, "backup b -o json").json();
     assert_eq!(backup["older_form"], false);
-    at(old_api, "flag disable pay -e prod --hold --reason INC-7").exits(0);
+    at(old_api, "flag disable pay -e prod --reason INC-7").exits(0);
     old.signal(Signal::TERM);
     old.ended();
     let cluster = backup["cluster_id"].as_str().unwrap();
@@ -215,7 +215,7 @@ fn doctor_names_the_kill_switch_of_a_returning_member_until_it_is_repeated() {
     folder.run(&serve_old).exits(78);
     at(new_api, "doctor")
         .prints("pay is on in prod")
-        .prints("--env prod --hold")
+        .prints("--env prod --reason")
         .prints("INC-7");
     for line in ["flag disable pay -e prod", "flag enable pay -e prod"] {
         at(new_api, line).exits(0);

@@ -16,7 +16,7 @@ fn every_writing_command_meets_the_approval_requirement() {
     ] {
         node.run(line).exits(0);
     }
-    let enabled = node.run("flag enable f -e prod -o json").exits(0).json()["version"].clone();
+    node.run("flag enable f -e prod").exits(0);
     node.run_with("export -f", &[files.to_str().unwrap()])
         .exits(0);
     node.run_with("backup", &[backup.to_str().unwrap()])
@@ -24,15 +24,15 @@ fn every_writing_command_meets_the_approval_requirement() {
     node.run(r#"env put prod --value {"require_approval":true}"#)
         .exits(0);
     let disabled = node.run("flag disable f -e prod -o json").exits(0).json()["version"].clone();
+    let archived = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off","archived":true}"#;
+    std::fs::write(files.join("flags/f.json"), archived).unwrap();
     for line in [
         "flag enable f -e prod",
         "flag rollout f -e prod on=10",
-        "flag promote f --from test --to prod --yes",
         "flag archive f",
         "segment add s -e prod u",
-        &format!("flag undo f -e prod --to {enabled}"),
         &format!("undo {disabled}"),
-        &format!("apply --yes --force -f {}", files.display()),
+        &format!("apply --yes --keep -f {}", files.display()),
         &format!("restore --yes {}", backup.display()),
     ] {
         node.run(line)

@@ -142,7 +142,7 @@ fn a_new_setting_first_says_how_much_goes() {
     for n in 0..4 {
         node.run(&format!("segment add s -e prod id-{n}")).exits(0);
     }
-    node.run(r#"setting put history --dry-run --value {"per_object":2}"#)
+    node.run(r#"setting put history --dry-run --delete-data --value {"per_object":2}"#)
         .exits(0)
         .complains("this deletes 2 of the history's");
 }

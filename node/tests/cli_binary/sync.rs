@@ -120,7 +120,7 @@ impl Pipeline {
 
     fn trim_history(&self) {
         self.all(&[
-            r#"setting put history --value {"per_object":1,"total":100}"#,
+            r#"setting put history --delete-data --value {"per_object":1,"total":100}"#,
             "setting delete history",
         ]);
     }
@@ -137,7 +137,10 @@ fn retention_changes_neither_a_sync_nor_an_apply() {
         let pipeline = Pipeline::new();
         pipeline.add_by_hand("manual");
         pipeline.commit(POLICY, "rules", json!([rule("committed")]));
-        pipeline.all(&[job, r#"setting put history --value {"per_object":1}"#]);
+        pipeline.all(&[
+            job,
+            r#"setting put history --delete-data --value {"per_object":1}"#,
+        ]);
         for n in 0..12 {
             pipeline.all(&[&format!("flag target a u{n} --serve on -e prod")]);
         }
@@ -204,7 +207,7 @@ fn prune_deletes_only_what_the_directory_owns() {
     pipeline.all(&[SYNC, "flag create drafts", "segment add first ada -e prod"]);
     pipeline.all(&[
         "env create mr-8 --from prod --preview --yes",
-        "flag disable b -e mr-8 --hold",
+        "flag disable b -e mr-8",
     ]);
     pipeline.all(&["flag require a b -e mr-8 --yes", "export -f DIR/other"]);
     assert!(!pipeline.path("other/environments/mr-8").exists());

@@ -141,7 +141,10 @@ fn with_an_admin_token_file_a_node_listens_anywhere_and_is_closed() {
 
     let text = "0123456789abcdef".repeat(4);
     let file = written(directory.path(), "token", &format!("{text}\nold{text}\n"));
-    let mut process = Process::start(&serve(data, &["--admin-token-file", &file]), &[]);
+    let mut process = Process::start(
+        &serve(data, &["--admin-token-file", &file]),
+        &[("PENNON_PLAINTEXT", "true")],
+    );
     process.says("is ready");
     let log = process.err();
     assert!(!log.contains(&text), "{log}");

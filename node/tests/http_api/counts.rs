@@ -58,11 +58,6 @@ fn retyped(flag: &mut Value) {
     flag["variants"] = json!({"on": "yes", "off": "no"});
 }
 
-async fn protect(api: &Api, is_protected: bool) {
-    let settings = json!({"protect_read_flags": is_protected});
-    api.replace(PROD, settings).await;
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_node_counts_its_own_evaluations_by_result_and_a_bulk_read_once() {
     let (node, api) = with_pay().await;
@@ -119,7 +114,7 @@ async fn mistakes_are_listed_by_service_until_the_flag_is_edited() {
         mistakes().await,
         ["cron pay wrong_type", "shop pya not_found pay"]
     );
-    write_pay(&api, "", retyped).await.ok();
+    write_pay(&api, "?remove_in_use=true", retyped).await.ok();
     // The next report still has reads from before the edit.
     report(&api, "cron", "pay", "wrong_type", "").await;
     assert_eq!(mistakes().await, ["shop pya not_found pay"]);
@@ -181,12 +176,12 @@ async fn every_review_of_a_retirement_names_the_readers() {
     let draft = json!({"object": {"kind": "flag", "key": "pay"}, "base": flag(), "value": value});
     let deletion = json!([{"op": "delete", "kind": "policy", "environment": "prod", "key": "pay"}]);
     let replies = [
-        write_pay(&api, "?dry_run=true", archived).await,
-        write_pay(&api, "?dry_run=true", retyped).await,
+        write_pay(&api, "?dry_run=true&remove_in_use=true", archived).await,
+        write_pay(&api, "?dry_run=true&remove_in_use=true", retyped).await,
         api.post("/v1/changes:preview", json!({"draft": draft}))
             .await,
         api.post("/v1/changes:review", deletion).await,
-        write_pay(&api, "", archived).await,
+        write_pay(&api, "?remove_in_use=true", archived).await,
     ];
     for reply in replies {
         assert!(reply.status.is_success(), "{}", reply.text);
@@ -202,9 +197,8 @@ async fn every_review_of_a_retirement_names_the_readers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_protected_flag_in_use_can_be_disabled_but_not_retired() {
+async fn a_flag_in_use_can_be_disabled_but_not_retired() {
     let (node, api) = with_pay().await;
-    protect(&api, true).await;
     report(&api, "shop", "pay", "variant", "on").await;
     let policy = format!("{PROD}/policies/pay");
     let refused = [
@@ -233,7 +227,6 @@ async fn a_protected_flag_in_use_can_be_disabled_but_not_retired() {
 #[tokio::test(start_paused = true)]
 async fn a_bulk_read_only_warns() {
     let (node, api) = with_pay().await;
-    protect(&api, true).await;
     report(&api, "renderer", "", "bulk", "").await;
     let written = write_pay(&api, "", archived).await.ok();
     assert!(
@@ -247,7 +240,6 @@ async fn a_bulk_read_only_warns() {
 #[tokio::test(start_paused = true)]
 async fn a_scheduled_archive_is_held_if_the_flag_was_read_meanwhile() {
     let (node, api) = with_pay().await;
-    protect(&api, true).await;
     let at = clock().timestamp() + jiff::SignedDuration::from_secs(3);
     let key = write_pay(&api, &format!("?at={at}"), archived).await.json["pending"].take();
     report(&api, "shop", "pay", "variant", "on").await;
@@ -260,26 +252,26 @@ async fn a_scheduled_archive_is_held_if_the_flag_was_read_meanwhile() {
         };
         tokio::time::timeout(PATIENCE, found).await.unwrap();
     };
-    until(&pending, "protect_read_flags").await;
+    until(&pending, "it would take a flag from a service").await;
     assert!(
         !api.get("/v1/flags/pay")
             .await
             .text
             .contains(r#""archived":true"#)
     );
-    protect(&api, false).await;
+    // The read no longer counts after a day.
+    tokio::time::sleep(std::time::Duration::from_hours(25)).await;
     until("/v1/flags/pay", r#""archived":true"#).await;
     node.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_prerequisite_of_a_protected_flag_in_use_cannot_be_archived() {
+async fn the_prerequisite_of_a_flag_in_use_cannot_be_archived() {
     let (node, api) = with_pay().await;
     api.create("/v1/flags/tip", flag()).await;
     let mut policy = serving("on");
     policy["prerequisites"] = json!([{"flag": "pay", "variants": ["on"]}]);
     api.create(&format!("{PROD}/policies/tip"), policy).await;
-    protect(&api, true).await;
     report(&api, "shop", "tip", "variant", "on").await;
     let reply = write_pay(&api, "", archived).await;
     let detail = reply.problem(409, "wrong-state").json["detail"].to_string();
@@ -293,13 +285,12 @@ async fn the_prerequisite_of_a_protected_flag_in_use_cannot_be_archived() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_type_that_breaks_every_reader_can_be_undone_under_protection() {
+async fn a_change_of_type_that_breaks_every_reader_can_be_undone() {
     let (node, api) = with_pay().await;
     for service in ["shop", "mail"] {
         report(&api, service, "pay", "variant", "on").await;
     }
-    write_pay(&api, "", retyped).await.ok();
-    protect(&api, true).await;
+    write_pay(&api, "?remove_in_use=true", retyped).await.ok();
     report(&api, "shop", "pay", "wrong_type", "").await;
     write_pay(&api, "", |_| ())
         .await

@@ -81,14 +81,16 @@ async fn fill(api: &Api) -> Vec<String> {
         .await
         .ok();
     let soon = clock().timestamp() + Duration::from_secs(30);
-    let shared = json!([{"op": "put", "kind": "flag", "key": "held", "value": flag(&["on", "off", "third"], true)}]);
+    let mut lifting = whole_flag();
+    lifting["off_variant"] = "on".into();
+    let shared = json!([{"op": "put", "kind": "flag", "key": "held", "value": lifting}]);
     let shared = api.post(&format!("/v1/changes?at={soon}"), shared).await;
     let later =
         "/v1/environments/prod/flags/ruled:enable?at=2999-01-01T00:00:00Z&reason=mrk-schedule";
     let later = api.post(later, json!({})).await;
     for disable in [
         "prod/flags/killed:disable?reason=mrk-reason",
-        "prod/flags/held:disable?hold=true&reason=mrk-hold",
+        "prod/flags/held:disable?reason=mrk-hold",
         "pr/flags/previewed:disable?reason=mrk-preview",
     ] {
         let path = format!("/v1/environments/{disable}");

@@ -345,7 +345,11 @@ async fn how_much_is_kept_is_a_setting() {
         items(&history).len()
     };
     assert_eq!(lines(path).await, 5);
-    api.create(setting, json!({"per_object": 2})).await;
+    api.create(
+        &format!("{setting}?delete_data=true"),
+        json!({"per_object": 2}),
+    )
+    .await;
     assert_eq!(lines(path).await, 2);
     let effective = api.get(&format!("{setting}/effective")).await.ok().json;
     assert_eq!(
@@ -373,7 +377,12 @@ async fn how_much_is_kept_is_a_setting() {
     let was = api.create(twice, tags.clone()).await.version();
     write_as(&api, "alice", "DELETE", twice, None).await;
     api.create(twice, tags).await;
-    api.replace(setting, json!({"per_object": 1})).await.ok();
+    api.replace(
+        &format!("{setting}?delete_data=true"),
+        json!({"per_object": 1}),
+    )
+    .await
+    .ok();
     api.replace(setting, json!({"per_object": 50})).await.ok();
     assert_eq!(lines(twice).await, 1);
     let then = api.get(&format!("{twice}/history?at={was}")).await;

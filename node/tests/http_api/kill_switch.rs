@@ -101,22 +101,17 @@ fn a_restore_does_not_undo_the_kill_switch_that_passed_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
+async fn a_large_change_set_names_the_kill_switch_that_it_ends() {
     let (node, api) = furnished().await;
     api.upgraded().await;
-    let restore = body_of(&backup_of(&api.get("/v1/backup").await.ok().bytes));
     let mut objects = many_flags()[..50].to_vec();
     objects
         .push(json!({"kind": "policy", "environment": "prod", "key": "a", "value": serving("on")}));
-    for (path, body) in [
-        ("/v1/cluster:restore?dry_run=true", restore.clone()),
-        ("/v1/cluster:restore", restore),
-        ("/v1/changes?at=2099-01-01T00:00:00Z", puts(objects.clone())),
-        ("/v1/changes", puts(objects)),
-    ] {
+    for time in ["&at=2099-01-01T00:00:00Z", ""] {
         let disable = api.post("/v1/environments/prod/flags/a:disable", json!({}));
         let version = disable.await.ok().version();
-        let Reply { json, text, .. } = api.post(path, body).await;
+        let path = format!("/v1/changes?base={version}{time}");
+        let Reply { json, text, .. } = api.post(&path, puts(objects.clone())).await;
         let message = json["warnings"][0]["message"].as_str().unwrap_or_default();
         assert!(
             message.starts_with("this enables a in prod, which was disabled")
@@ -146,15 +141,12 @@ pub(crate) async fn exercise(api: &Api) {
         let done = api.post(&format!("{prod}/flags/k:{action}"), body).await;
         assert!(done.status.is_success(), "{}", done.text);
     }
-    api.post(
-        &format!("{prod}/flags:disable?hold=true"),
-        json!({"flags": ["k"]}),
-    )
-    .await
-    .ok();
+    api.post(&format!("{prod}/flags:disable"), json!({"flags": ["k"]}))
+        .await
+        .ok();
     for path in ["", "/k", "/k/history"] {
         let read = api.get(&format!("{prod}/kill-switches{path}")).await.ok();
-        assert!(read.text.contains(r#""hold":true"#), "{}", read.text);
+        assert!(read.text.contains(r#""replaced":"#), "{}", read.text);
     }
     api.post(&format!("{prod}/flags/k:enable"), json!({}))
         .await
@@ -192,6 +184,6 @@ async fn a_resumed_restore_leaves_a_kill_switch_that_came_after_its_start() {
     api.post("/v1/cluster:restore?force=true", restore)
         .await
         .ok();
-    assert!(is_enabled(&api).await);
+    assert!(!is_enabled(&api).await);
     node.shutdown().await;
 }

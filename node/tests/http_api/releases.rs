@@ -185,7 +185,8 @@ async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
     let forged = admin.get("/v1/audit?limit=1").await.json["items"][0].take();
     assert_eq!(forged.get("approved_by"), None);
 
-    let restore = json!({"objects": [{"kind": "flag", "key": "a", "value": flag()}]});
+    let prod = json!({"kind": "environment", "key": "prod", "value": {}});
+    let restore = json!({"objects": [prod, {"kind": "flag", "key": "a", "value": flag()}]});
     admin
         .post("/v1/cluster:restore", restore.clone())
         .await

@@ -399,7 +399,12 @@ async fn a_write_that_serves_a_rolled_back_variant_says_so() {
     let review = async |variant: &str| {
         let value = crate::support::serving(variant);
         let put = json!({"op": "put", "kind": "policy", "environment": "prod", "key": "f", "value": value});
-        warns("/v1/changes?dry_run=true", json!([put])).await
+        let seen = admin.get("/v1/environments").await.version();
+        warns(
+            &format!("/v1/changes?dry_run=true&base={seen}"),
+            json!([put]),
+        )
+        .await
     };
     assert!(review("on").await);
     assert!(!review("off").await);

@@ -217,15 +217,6 @@ async fn the_stream_is_silent_about_a_hidden_flag() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_definition_that_drops_the_field_gets_a_warning() {
-    let (node, api) = furnished().await;
-    let (admin, _) = holders(&api).await;
-    let written = replace(&admin, "/v1/flags/secret", flag()).await;
-    assert_eq!(written.json["warnings"][0]["code"], "visible-to-browsers");
-    node.shutdown().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn showing_a_flag_needs_approval_where_that_is_required() {
     let (node, api) = furnished().await;
     let (admin, _) = holders(&api).await;

@@ -143,8 +143,8 @@ async fn every_route_answers_as_documented() {
         .ok();
     let any: &[(&str, &str)] = &[("if-match", "*")];
     for path in [
-        "prod/policies/a",
-        "prod/policies/b%2Fx%3Ay",
+        "prod/policies/a?remove_in_use=true",
+        "prod/policies/b%2Fx%3Ay?remove_in_use=true",
         "prod/segments/beta",
         "prod",
     ] {

@@ -9,6 +9,7 @@ use crate::support::{Api, Reply, furnished, serving};
 
 const PROD: &str = "/v1/environments/prod";
 const LATER: &str = "2099-01-01T00:00:00Z";
+const ACCEPTED: &str = "remove_in_use=true&delete_data=true";
 /// These describe the path, and not the write.
 const OF_THE_PATH: [&str; 2] = ["note", "pending-change"];
 
@@ -80,11 +81,13 @@ async fn replies(api: &Api, object: Value, path: &str, value: Value) -> Vec<(Str
     change["value"] = value.clone();
     let base = api.get(path).await.json["value"].take();
     let draft = json!({"object": object, "base": base, "value": value});
+    let seen = api.get("/v1/environments").await.version();
+    let changes = format!("changes?{ACCEPTED}&base={seen}");
     let mut all = Vec::new();
     for route in [
-        "changes?dry_run=true",
-        &format!("changes?dry_run=true&at={LATER}"),
-        "changes?dry_run=true&approval=request",
+        &format!("{changes}&dry_run=true"),
+        &format!("{changes}&dry_run=true&at={LATER}"),
+        &format!("{changes}&dry_run=true&approval=request"),
         "changes:review",
     ] {
         let reply = api.post(&format!("/v1/{route}"), json!([change])).await;
@@ -100,7 +103,7 @@ async fn replies(api: &Api, object: Value, path: &str, value: Value) -> Vec<(Str
     }
     for query in [&format!("at={LATER}"), "approval=request"] {
         let stored = api
-            .post(&format!("/v1/changes?{query}"), json!([change]))
+            .post(&format!("/v1/{changes}&{query}"), json!([change]))
             .await;
         let pending = format!(
             "/v1/pending-changes/{}",
@@ -113,7 +116,7 @@ async fn replies(api: &Api, object: Value, path: &str, value: Value) -> Vec<(Str
     }
     all.push((
         "directly".into(),
-        api.post("/v1/changes", json!([change])).await,
+        api.post(&format!("/v1/{changes}"), json!([change])).await,
     ));
     all
 }
@@ -137,7 +140,7 @@ async fn each_destructive_write_gets_the_same_warnings_on_every_path() {
         ("flags/a", archived.clone(), "flag-in-use"),
         ("policies/a", Value::Null, "flag-in-use"),
         ("flags/tested", archived, "left-running"),
-        ("policies/killed", serving("on"), "turns-on"),
+        ("policies/killed", Value::Null, "turns-on"),
         ("policies/paid", blocked, "incomplete-exclusion"),
         (
             "settings/history",

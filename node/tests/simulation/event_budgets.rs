@@ -34,7 +34,7 @@ async fn change(cluster: &Cluster, at: usize, kind: &str, value: Option<Value>) 
     cluster
         .post(
             at,
-            "/v1/changes",
+            "/v1/changes?delete_data=true",
             json!([{"op": op, "kind": kind, "key": "staging", "value": value}]),
         )
         .await;

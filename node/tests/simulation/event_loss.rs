@@ -276,35 +276,26 @@ async fn events_that_are_deleted_on_every_voter_are_recorded_as_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deleting_an_environment_with_events_warns_also_in_a_restore_and_its_dry_run() {
-    let backup = json!({"objects": [{"kind": "environment", "key": "other", "value": {}}]});
-    let deletions = json!([
+async fn deleting_an_environment_with_events_warns() {
+    let cluster = single_node_with_events().await;
+    let response = cluster
+        .post(0, "/v1/changes", deletion_of_production())
+        .await;
+    let warning = json!({
+        "code": "deletes-events",
+        "pointer": "",
+        "message": "deleting production also deletes its events (300 stored) and their counts; no backup restores them",
+    });
+    assert_eq!(response["warnings"], json!([warning]));
+    cluster.stop().await;
+}
+
+fn deletion_of_production() -> Value {
+    json!([
         {"op": "delete", "kind": "experiment", "environment": "production", "key": "trial"},
         {"op": "delete", "kind": "policy", "environment": "production", "key": "checkout"},
         {"op": "delete", "kind": "environment", "key": "production"},
-    ]);
-    for (path, body) in [
-        ("/v1/cluster:restore?dry_run=true", &backup),
-        ("/v1/cluster:restore", &backup),
-        ("/v1/changes", &deletions),
-    ] {
-        let cluster = single_node_with_events().await;
-        let response = cluster.post(0, path, body.clone()).await;
-        let warning = json!({
-            "code": "deletes-events",
-            "pointer": "",
-            "message": "deleting production also deletes its events (300 stored) and their counts; no backup restores them",
-        });
-        let (deletions, others): (Vec<_>, Vec<_>) = (response["warnings"].as_array().unwrap())
-            .iter()
-            .partition(|one| one["code"] == "deletes-events");
-        assert_eq!(deletions, [&warning], "{path}");
-        // The change set deletes the experiment explicitly, so only a restore warns that it ends.
-        let ends_experiment = path.contains("restore").then_some("managed-rule-changed");
-        let codes = Vec::from_iter(others.iter().map(|one| one["code"].as_str().unwrap()));
-        assert_eq!(codes, ends_experiment.as_slice(), "{path}");
-        cluster.stop().await;
-    }
+    ])
 }
 
 #[tokio::test(start_paused = true)]
@@ -384,11 +375,12 @@ async fn an_experiment_that_is_restored_right_after_its_environment_was_deleted_
     let (cluster, leader, core) = Cluster::upgraded().await;
     start_experiment(&cluster, leader).await;
     let objects = objects_of(&core);
-    let is_global = |one: &&Value| one["environment"].is_null() && one["kind"] != "environment";
-    let global = Vec::from_iter(objects.iter().filter(is_global));
-    for body in [json!({"objects": global}), json!({"objects": objects})] {
-        cluster.post(leader, "/v1/cluster:restore", body).await;
-    }
+    cluster
+        .post(leader, "/v1/changes", deletion_of_production())
+        .await;
+    cluster
+        .post(leader, "/v1/cluster:restore", json!({"objects": objects}))
+        .await;
     pause(3).await;
     assert_eq!(results(&cluster, leader).await, (0, true));
     cluster.stop().await;

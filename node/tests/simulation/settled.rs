@@ -65,12 +65,13 @@ fn silence(cluster: &Cluster, host: &str, others: &[&str]) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn delivered_does_not_wait_for_a_reconnecting_client() {
+async fn delivered_is_incomplete_while_a_reconnecting_client_lacks_the_change() {
     let (cluster, ..) = Cluster::upgraded().await;
     let web = client(&cluster, "n1").await;
     cluster.network.cut("web", true);
     let receipt = disable(admin(&cluster, &NODES).with_ack(Ack::Delivered)).await;
-    assert!(receipt.complete && is_fresh_and_on(&web));
+    assert!(is_fresh_and_on(&web));
+    assert!(!receipt.complete, "{receipt:?}");
 }
 
 #[tokio::test(start_paused = true)]

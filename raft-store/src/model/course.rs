@@ -64,7 +64,7 @@ pub(crate) fn prepare(
             Some(variant) => variant,
             None => return continue_split(ramp, flag, policy, None, generation),
         },
-        (None, _) => &flag.off_variant,
+        (None, _) => policy.map_or(&*flag.off_variant, |policy| policy.off(flag)),
     };
     ramp.control = served.into();
     let variants = flag.variants.keys().map(String::as_str);

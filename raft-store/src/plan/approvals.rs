@@ -55,7 +55,8 @@ pub(super) fn gated(machine: &Machine, object: &ObjectId, value: Option<&str>) -
 /// Whether disabling this policy only takes something away. A missing one would begin to serve the off variant, which
 /// nobody has approved.
 pub fn is_kill_switch(machine: &Machine, policy: &ObjectId) -> bool {
-    let serves_false = |flag: Flag| flag.variants.get(&flag.off_variant) == Some(&false.into());
+    let serves_false =
+        |flag: Flag| flag.variants.get(flag.control_variant()) == Some(&false.into());
     machine.object(policy).is_some() || super::flag_of(machine, policy).is_ok_and(serves_false)
 }
 

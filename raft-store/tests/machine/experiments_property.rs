@@ -351,6 +351,11 @@ fn batch(cluster: &mut Cluster, steps: &[Vec<Step>], n: &mut usize) -> (usize, u
                 assert_eq!(wrong, None, "{request:?} was accepted on {now:?}");
                 now = next;
             }
+            // The model has no kill switches. `kill_switches.rs` tests them.
+            Outcome::Refused {
+                refusal: Refusal::KillSwitch(..),
+                ..
+            } => {}
             Outcome::Refused { refusal, .. } => {
                 assert!(
                     missing || wrong.is_some(),

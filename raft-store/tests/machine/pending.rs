@@ -139,9 +139,12 @@ impl Cluster {
         ])
     }
 
-    /// Sets the policy of `f`, whatever approval that needs.
+    /// Sets the policy of `f`, whatever approval that needs, as an author who has seen its kill switch.
     fn set(&mut self, value: &str) {
-        self.write_with_override(put(policy("f"), value));
+        let mut request = overriding(put(policy("f"), value));
+        request.origin.base = Some(self.machine.version().get());
+        let outcome = self.batch(&[request]).remove(0);
+        assert!(matches!(outcome, Outcome::Written { .. }), "{outcome:?}");
     }
 
     fn write_with_override(&mut self, write: RequestedWrite) {
@@ -355,6 +358,9 @@ fn a_kill_switch_suspends_and_voids_the_approval_even_if_the_flag_is_off() {
     ));
     cluster.written(vec![switch("f", false)]);
     cluster.blocks(&key, PendingAction::Apply(None));
+    cluster.blocks(&key, PendingAction::Resume(author("bob")));
+    cluster.write_with_override(switch("f", true));
+    cluster.set(DISABLED);
     assert_eq!(
         cluster.act(&key, PendingAction::Resume(author("bob"))),
         PendingState::AwaitingApproval

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pennon_raft_store::backup::{Difference, differences};
-use pennon_raft_store::command::{ObjectId, Outcome, Refusal};
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Outcome, Refusal};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Request, WRITES_MAX};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 use proptest::prelude::*;
 
 use crate::property::{ask, step};
@@ -25,6 +25,19 @@ fn restoring(now: &Machine, then: &BTreeMap<ObjectId, Arc<str>>) -> Request {
     Request {
         onto: Some(now.digest()),
         ..request(differing.iter().map(Difference::to_write).collect())
+    }
+}
+
+/// The planner refuses a restore that would end one. The node leaves such a flag off before it asks.
+fn end_kill_switches(cluster: &mut Cluster) {
+    let mut policies = Vec::from_iter(objects(&cluster.machine).into_keys());
+    policies.retain(|id| id.kind() == Kind::Policy && cluster.machine.kill_switch(id).is_some());
+    for policy in policies {
+        cluster.written(vec![RequestedWrite::new(
+            policy,
+            Operation::Enable(true),
+            Expected::Any,
+        )]);
     }
 }
 
@@ -50,6 +63,7 @@ proptest! {
         for (n, step) in after.iter().enumerate() {
             cluster.batch(&[request(ask(step, n + 100).writes)]);
         }
+        end_kill_switches(&mut cluster);
         let (version, request) = (cluster.machine.version(), restoring(&cluster.machine, &backup));
         let writes = request.writes.len();
         let outcome = cluster.batch(&[request]).remove(0);
@@ -57,9 +71,7 @@ proptest! {
             panic!("{outcome:?}")
         };
         prop_assert_eq!(objects(&cluster.machine), backup.clone());
-        // The planner also clears the records of the kill switches that the restore lifts.
-        let asked = results.iter().filter(|one| !one.object.kind().is_operational());
-        prop_assert_eq!(asked.count(), writes);
+        prop_assert_eq!(results.len(), writes);
         prop_assert_eq!(restored > version, writes > 0);
         prop_assert!(differences(&cluster.machine, &backup).is_empty());
     }

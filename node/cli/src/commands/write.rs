@@ -412,7 +412,7 @@ fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
     {
         return failure.hint("To delete its policies too, add --with-policies.");
     }
-    if failure.exit() != Exit::Conflict {
+    if failure.exit() != Exit::Conflict || failure.is(Code::KillSwitch) {
         return failure;
     }
     let retry = hints::command(place, verb);

@@ -13,7 +13,7 @@ fn record(site: &Site) -> Value {
 }
 
 #[test]
-fn every_lift_is_quoted_once_in_json() {
+fn a_kill_switch_is_quoted_once_in_json() {
     let site = Site::new();
     site.all(&[
         "env create test",
@@ -27,7 +27,6 @@ fn every_lift_is_quoted_once_in_json() {
     for line in [
         "flag enable f -e prod",
         "flag promote f --from test --to prod --yes",
-        "apply -f DIR/files --yes --force",
         "import --from flagd --file DIR/flagd.json -e prod --yes --force",
         "restore DIR/backup --yes",
         "policy delete f -e prod",
@@ -35,15 +34,18 @@ fn every_lift_is_quoted_once_in_json() {
         "rollout start f -e prod --steps 1,100 --every 1d --yes",
     ] {
         site.all(&["flag disable f -e prod --reason INC-7"]);
-        let warnings = site.run(&format!("{line} -o json")).exits(0).json()["warnings"].to_string();
+        // An import reports that the cluster still differs from the vendor.
+        let code = if line.starts_with("import") { 4 } else { 0 };
+        let said = site.run(&format!("{line} -o json")).exits(code);
+        let warnings = said.json()["warnings"].to_string();
         assert_eq!(warnings.matches("INC-7").count(), 1, "{line}: {warnings}");
     }
 }
 
 #[test]
-fn every_undo_of_an_enable_brings_back_the_record_and_its_hold() {
+fn every_undo_of_an_enable_brings_back_the_record() {
     let site = Site::new();
-    let held = site.version("flag disable f -e prod --hold --reason INC-7");
+    let held = site.version("flag disable f -e prod --reason INC-7");
     let expected = record(&site);
     for line in [
         "undo ENABLE".into(),

@@ -70,7 +70,7 @@ fn the_printed_commands_undo_what_remains() {
     ]);
     site.all(&[
         "flag edit s --variant b=bad",
-        "env edit prod --hold-disables true",
+        "env edit prod --description changed",
         "experiment start x -e prod --flag f --control off --metric buy",
     ]);
     let plain = site.run(&undo).exits(0);
@@ -95,16 +95,6 @@ fn all_does_not_change_the_value_of_an_older_kill_switch() {
         .exits(7)
         .complains("INC-7");
     site.run("flag get s").prints("repaired");
-}
-
-#[test]
-fn a_first_launch_is_turned_off_where_read_flags_are_protected() {
-    let (site, undo) = site(&["env edit prod --protect-read-flags true"]);
-    site.all(&["flag enable h -e prod", "eval h -e prod -s u", &undo]);
-    assert!(!site.is_on("h"));
-    site.run(&format!("{undo} --all"))
-        .exits(0)
-        .prints("nothing to change");
 }
 
 #[test]

@@ -131,7 +131,7 @@ impl<S: System> Search<S> {
     fn new_flag(&mut self) -> Vec<(ObjectId, Value)> {
         self.flags += 1;
         let key = format!("f{}", self.flags);
-        let mut flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+        let mut flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off", "server_only": true});
         if self.flags.is_multiple_of(2) {
             flag["project"] = PROJECT.into();
         }

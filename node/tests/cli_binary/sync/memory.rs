@@ -192,7 +192,9 @@ impl System for Memory {
         let writes = values
             .into_iter()
             .map(|(object, value)| write(object, &value));
-        assert!(self.commit(&Request::new(writes.collect(), by_hand())));
+        let mut origin = by_hand();
+        origin.base = Some(self.version());
+        assert!(self.commit(&Request::new(writes.collect(), origin)));
     }
 
     fn switch(&mut self, policy: &ObjectId, is_on: bool) {

@@ -175,9 +175,18 @@ async fn an_object_as_of_a_version_or_what_can_be_asked_instead() {
         admin.put(&key, &flag(), Expected::Exists).await.unwrap();
     }
     let all = admin.history(&key).items(10).await.unwrap();
-    let setting = Resource::setting("history");
-    let kept = json!({"per_object": 2});
-    admin.put(&setting, &kept, Expected::Absent).await.unwrap();
+    let kept =
+        json!([{"op": "put", "kind": "setting", "key": "history", "value": {"per_object": 2}}]);
+    let path = "/v1/changes?delete_data=true";
+    admin
+        .request(
+            http::Method::POST,
+            path,
+            http::HeaderMap::new(),
+            Some(&kept),
+        )
+        .await
+        .unwrap();
     let lines = admin.history(&key).items(10).await.unwrap();
     assert_eq!(lines.len(), 2);
     assert_ne!(lines[1].before, Replaced::NotRetained);

@@ -275,3 +275,11 @@ fn a_rollout_can_bucket_by_an_attribute() {
         assert!(!served.is_empty() && served.len() == 10 * organizations.len());
     }
 }
+
+#[test]
+fn the_control_of_a_disabled_flag_is_the_off_variant_of_its_environment() {
+    let mut cluster = cluster("{}");
+    cluster.set(r#"{"enabled":false,"default":{"variant":"off"},"off_variant":"on"}"#);
+    cluster.start(json!({"steps": [10, 100], "every_seconds": 60, "variant": "off"}));
+    assert!((850..950).contains(&cluster.served().len()));
+}

@@ -105,6 +105,8 @@ impl FlagFields {
 
 #[derive(Args, Debug)]
 #[group(required = true)]
+// The generated line would list the hidden options too.
+#[command(override_usage = "pennon env edit <KEY> <OPTIONS>...")]
 pub struct EnvironmentFields {
     /// Display name
     #[arg(long)]

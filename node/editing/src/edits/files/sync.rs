@@ -251,7 +251,7 @@ impl Planner<'_> {
             let file = File {
                 text: Some(text),
                 version,
-                is_exported: file.exported_version.is_some(),
+                is_exported: file.exported_version.is_some_and(|version| version > 0),
             };
             if self.files.insert(object.clone(), file).is_some() {
                 return Err(invalid(format!("the {object} has two files")));

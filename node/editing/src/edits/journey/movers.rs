@@ -442,8 +442,7 @@ fn keys_that_move_only_with_some_attributes_are_an_upper_bound() {
 }
 
 fn definition(key: &str, field: &str, content: Value) -> RequestedWrite {
-    let flag =
-        json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off", "server_only": false});
+    let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off", "server_only": false});
     put(ObjectId::flag(key), with(flag, field, content))
 }
 

@@ -116,7 +116,10 @@ pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Resul
     let mut failure = Failure::new(exit, format!("Pennon differs from the vendor in: {names}"));
     if has(Status::Held) {
         failure = failure.hint(match is_forced {
-            false => "blocked: make the same edit at the vendor, or overwrite it with --force.",
+            false => {
+"blocked: make the same edit at the vendor, or overwrite it with --force. \
+                 Only pennon flag enable ends a kill switch."
+}
             true => {
                 "blocked: end its rollout or experiment, or end its kill switch with pennon flag enable."
             }

@@ -278,7 +278,7 @@ fn pruning_spares_local_edits_and_what_is_in_use() {
     let requires = json!([{"flag": "f", "variants": ["on"]}]);
     for (key, field, local, named, forced) in [
         // A disable is no edit: a killed feature can be retired.
-        ("f", "enabled", json!(false), "f pruned", "f pruned"),
+        ("f", "enabled", json!(false), "f pruned", ""),
         (
             "f",
             "default",
