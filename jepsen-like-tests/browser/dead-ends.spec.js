@@ -86,15 +86,15 @@ test('leaving the page does not abandon a change that is being saved', async ({
   await ui.sees('Saved as version');
 });
 
-test('one banner has the hold and what is scheduled', async ({ page, ui, cluster }) => {
+test('one banner has the kill switch and what is scheduled', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await cluster.call('environments/staging/flags/checkout:disable?hold=true', {});
+  await cluster.call('environments/staging/flags/checkout:disable', {});
   await cluster.call('changes?at=2999-01-05T09:00:00Z', [
     put('policy', 'checkout', { enabled: false, default: { variant: 'on' } }),
   ]);
   await ui.open('flags/checkout/targeting');
   await expect(page.locator('main .notice')).toHaveText([
-    /Turned off and held.*is off in staging.*Scheduled/,
+    /Turned off by.*is off in staging.*Scheduled/,
   ]);
   await ui.click('More actions');
   await ui.inspect('banner-and-menu');
@@ -118,4 +118,42 @@ test('a search says that it matches an archived flag', async ({ ui, cluster }) =
   await cluster.write(put('flag', 'checkout', { ...BOOLEAN, archived: true }));
   await ui.open('flags?search=checkout');
   await ui.sees('also matches 1 archived flag');
+});
+
+test('reloading the dialog of the first token locks nobody out', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('tokens');
+  await ui.choose('Role', 'admin');
+  await ui.click('Create token');
+  await expect(page.locator('dialog pre')).toBeVisible();
+  await page.reload();
+  await ui.choose('Role', 'admin');
+  await ui.click('Create token');
+  await ui.confirm('Create');
+  await expect(cluster.call('flags')).rejects.toThrow('unauthenticated');
+  await ui.open('flags');
+  await ui.sees('One-page checkout');
+});
+
+test('the review of a revocation names the clients of the token', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('tokens');
+  const secrets = {};
+  for (const role of ['admin', 'server']) {
+    await ui.choose('Role', role);
+    await ui.click('Create token');
+    secrets[role] = await page.locator('dialog pre').innerText();
+    await ui.confirm('Create');
+  }
+  cluster.token = secrets.admin;
+  const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`, {
+    headers: { authorization: `Bearer ${secrets.server}` },
+  });
+  const listed = async () => JSON.stringify(await cluster.call('environments/staging/clients'));
+  await expect.poll(listed).toContain('shop-1');
+  await ui.pick('Revoke token', 'Actions for', page.getByRole('row', { name: /server/ }));
+  await expect(page.getByRole('dialog')).toContainText('shop-1');
+  await ui.inspect('revoke-in-use');
+  await ui.confirm('Revoke token');
+  await stream.body.cancel();
 });

@@ -313,6 +313,8 @@ test(
 
 test('manage applications and tokens', async ({ page, ui, cluster }) => {
   await cluster.furnish();
+  const { value } = await cluster.call('flags/checkout');
+  await cluster.write(put('flag', 'checkout', { ...value, server_only: false }));
   await ui.open('applications/+');
   await ui.fill('Key', 'web');
   await ui.fill('Tags', 'shop');

@@ -19,19 +19,18 @@ const startRollout = (cluster) =>
   });
 
 test(
-  'a hold is quoted wherever the flag is shown, and only the switch lifts it',
+  'a kill switch is quoted wherever the flag is shown, and the switch ends it',
   { tag: '@core' },
   async ({ page, ui, cluster }) => {
     await cluster.furnish();
     await cluster.write(put('policy', 'checkout', ON));
     const dialog = page.getByRole('dialog');
-    const record = /disabled and held by ana at .* \(version \d+\): <b>INC-7<\/b>/;
-    const shown = /^Turned off and held by ana on .*: <b>INC-7<\/b>$/;
+    const record = /disabled by ana at .* \(version \d+\): <b>INC-7<\/b>/;
+    const shown = /^Turned off by ana on .*: <b>INC-7<\/b>$/;
     await ui.open('flags/checkout/explain');
     await page.getByRole('switch').click();
     await ui.fill('Reason', '<b>INC-7</b>');
     await ui.fill('Your name', 'ana');
-    await dialog.getByLabel('Hold').check();
     await expect(dialog.locator('.lead')).toHaveText('Turns it off: everyone gets false.');
     await expect(dialog.locator('table, .worded')).toHaveCount(0);
     await ui.inspect('turn-off');
@@ -44,10 +43,6 @@ test(
     await expect(page.locator('main summary').first()).toContainText(
       'checkout in staging: turn off',
     );
-    await page.locator('main summary').first().click();
-    await ui.click('Undo');
-    await expect(page.getByRole('alert')).toContainText(record);
-    await ui.inspect('undo-held');
 
     await ui.open('flags');
     await expect(page.locator('[data-code=turned_off]')).toHaveAttribute('title', shown);
@@ -61,16 +56,32 @@ test(
   },
 );
 
-test('an environment can hold every disable', async ({ page, ui, cluster }) => {
+test('the overview ends an incident in one step, and launches nothing', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
-  await ui.open('environments/staging');
-  await ui.field('Hold every disable').check();
-  await ui.save();
-  await ui.open('flags/checkout/targeting');
-  await page.getByRole('switch').click();
-  await expect(page.getByRole('dialog').getByLabel('Hold')).toBeChecked();
-  await ui.confirm('Turn off');
-  expect(await recordOf(cluster, 'checkout')).toContain('disabled and held');
+  await cluster.write(
+    put('flag', 'pay', BOOLEAN),
+    put('policy', 'pay', ON),
+    put('flag', 'unreleased', BOOLEAN),
+    put('policy', 'unreleased', { ...ON, enabled: false }),
+  );
+  await cluster.call('environments/staging/flags:disable?reason=INC-4', {
+    flags: ['checkout', 'pay', 'unreleased'],
+  });
+  await ui.open('');
+  await expect(page.locator('.attention h3')).toHaveCount(1);
+  await ui.inspect('incident');
+  await ui.click('Undo turning off 3 flags');
+  await expect(page.getByRole('dialog')).toContainText('pay');
+  await ui.inspect('incident-undo');
+  await ui.confirm('Undo');
+  await expect(page.locator('.attention h3')).toHaveCount(0);
+  expect(await cluster.variant('u', {}, 'pay')).toBe('on');
+  expect(await cluster.variant('u', {}, 'unreleased')).toBe('off');
+  expect(await recordOf(cluster, 'unreleased')).toBeUndefined();
 });
 
 test('turning on waits for its review, and turning off does not', async ({ page, ui, cluster }) => {
@@ -101,13 +112,12 @@ test('turning off many flags makes their records in one version', async ({ page,
   await ui.sees('Turn off 4 flags in staging?');
   await ui.sees('no targeting in staging: unused');
   await ui.fill('Reason', 'INC-8');
-  await page.getByRole('dialog').getByLabel('Hold').check();
   await ui.inspect('bulk-turn-off');
   await ui.confirm('Turn off');
   const [first, ...others] = await Promise.all(
     ['checkout', 'pay', 'rank', 'unused'].map((flag) => recordOf(cluster, flag)),
   );
-  expect(first).toMatch(/disabled and held .* \(version \d+\): INC-8/);
+  expect(first).toMatch(/disabled by .* \(version \d+\): INC-8/);
   expect(others).toEqual([first, first, undefined]);
   await ui.open('history');
   await expect(page.locator('main summary').first()).toContainText(

@@ -109,11 +109,13 @@ test('several flags are turned on, except those without targeting', async ({ ui,
   ).toEqual([true, true]);
 });
 
-test('turning on several flags lifts no hold', async ({ page, ui, cluster }) => {
-  await cluster.call(`environments/staging/flags/${KEYS[0]}:disable?hold=true`, {});
+test('turning on several flags quotes the kill switch that it ends', async ({ ui, cluster }) => {
+  await cluster.call(`environments/staging/flags/${KEYS[0]}:disable?reason=INC-3`, {});
   await actOn(ui, 2, 'Turn on');
   await ui.click('Review');
-  await expect(page.locator('.problem')).toContainText('hold');
+  await ui.sees('INC-3');
+  await ui.confirm('Turn on');
+  expect((await cluster.call('environments/staging/kill-switches')).items).toEqual([]);
 });
 
 test('several flags get a new owner', async ({ ui, cluster }) => {

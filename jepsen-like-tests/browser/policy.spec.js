@@ -121,31 +121,26 @@ test('an archived flag is not shown as on', async ({ page, ui, cluster }) => {
   await expect(page.getByRole('switch')).not.toBeChecked();
 });
 
-test('a flag stays server-only through other edits, and showing it is announced', async ({
-  page,
-  ui,
-  cluster,
-}) => {
-  const isHidden = async () => (await cluster.call('flags/checkout')).value.server_only;
-  const option = 'Server-only: hide from browser tokens';
+test('a new flag is hidden from browsers until someone shows it', async ({ page, ui, cluster }) => {
+  const isHidden = async () => (await cluster.call('flags/banner')).value.server_only;
   await cluster.furnish();
-  await ui.open('flags/checkout/variants');
-  await ui.unfold('More options');
-  await ui.field(option).check();
+  await ui.open('flags/+');
+  await ui.fill('Key', 'banner');
+  await ui.inspect('new-flag-visibility');
   await ui.save();
+  await ui.open('flags/banner/variants');
   await ui.fill('Description', 'Internal');
   await ui.save();
   expect(await isHidden()).toBe(true);
-  await ui.inspect('server-only');
-  await ui.open('flags');
-  await expect(page.getByText('server-only', { exact: true })).toBeVisible();
-  await ui.inspect('server-only-list');
-  await ui.open('flags/checkout/variants');
-  await ui.field(option).uncheck();
+  await ui.field('Show to browsers').check();
   await ui.click('Review and save');
-  await ui.sees('any browser token can now read its values');
+  await expect(page.getByRole('dialog')).toContainText(/browser/i);
+  await ui.inspect('show-to-browsers');
   await ui.confirm();
-  expect(await isHidden()).toBeUndefined();
+  expect(await isHidden()).toBe(false);
+  await ui.open('flags');
+  await expect(page.getByText('browser', { exact: true })).toHaveCount(1);
+  await ui.inspect('browser-list');
 });
 
 test('the rule and default of a rollout are read-only, and a new exclusion holds', async ({

@@ -81,13 +81,13 @@ test('a rejected request reads "rejected"', async ({ page, ui, cluster }) => {
   await expect(page.locator('[data-label=State]')).toHaveText('rejected');
 });
 
-test('a disable needs attention for a day, unless it is held or a client lacks it', async ({
+test('a disable needs attention for a day, or while a client lacks it', async ({
   page,
   ui,
   cluster,
 }) => {
   await furnish(cluster);
-  await cluster.call('environments/staging/flags/checkout:disable?hold=true', {});
+  await cluster.call('environments/staging/flags/checkout:disable', {});
   const { version } = await cluster.call('environments/staging/flags/pilot:disable', {});
   const last = await cluster.call('environments/staging/flags/search:disable', {});
   const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`);
@@ -96,9 +96,9 @@ test('a disable needs attention for a day, unless it is held or a client lacks i
   const listed = page.locator('.attention h3 a');
   await expect(listed).toHaveText(['search', 'pilot', 'checkout']);
   await page.clock.setFixedTime(Date.now() + 25 * 3_600_000);
-  await expect(listed).toHaveText(['search', 'checkout']);
+  await expect(listed).toHaveText(['search']);
   await cluster.call('environments/staging/receipts', { client: 'shop-1', version: last.version });
-  await expect(listed).toHaveText(['checkout']);
+  await expect(listed).toHaveCount(0);
   await stream.body.cancel();
 });
 

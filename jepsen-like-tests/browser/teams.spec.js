@@ -210,7 +210,7 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await expect(page.getByRole('switch')).toHaveCount(0);
   await ui.field('Select checkout').check();
   await ui.click('Turn off selected');
-  await page.getByRole('dialog').getByLabel('Hold').check();
+  await ui.fill('Reason', 'INC-2');
   await ui.confirm('Turn off');
-  await expect(page.getByTitle('Turned off and held').first()).toHaveText('Turned off');
+  await expect(page.getByTitle('INC-2').first()).toHaveText('Turned off');
 });

@@ -320,25 +320,20 @@ const RETIREMENTS = {
 };
 
 for (const [name, retire] of Object.entries(RETIREMENTS)) {
-  test(`the ${name} of a flag in use warns, and an environment can refuse it`, async ({
-    page,
-    ui,
-    cluster,
-  }) => {
+  test(`the ${name} of a flag in use needs its own consent`, async ({ page, ui, cluster }) => {
     await report(cluster, 'shop', [read('variant', 'off', 5)]);
     await ui.open('flags/checkout/variants');
     await retire(ui);
     await expect(page.getByRole('dialog')).toContainText('checkout was read in staging by shop');
-    await ui.click('Cancel');
-    await ui.open('environments/staging');
-    await ui.field('Protect flags in use').check();
-    await ui.save();
-    await ui.open('flags/checkout/variants');
-    await retire(ui);
-    await expect(page.locator('.problem')).toContainText(
-      /read in staging by shop.* is refused.*"Protect flags in use"/,
-    );
-    await expect(page.getByRole('dialog')).toHaveCount(0);
+    const before = await cluster.call('flags/checkout');
+    const submit = page.getByRole('dialog').getByRole('button').last();
+    await submit.click();
+    const consent = 'Take the flag from the services that read it';
+    expect(await ui.refusal(consent)).not.toBe('');
+    expect(await cluster.call('flags/checkout')).toEqual(before);
     if (name === 'deletion') await ui.inspect('flag-in-use');
+    await ui.field(consent).check();
+    await submit.click();
+    await ui.sees('Saved as version');
   });
 }

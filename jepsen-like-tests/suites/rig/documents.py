@@ -8,6 +8,7 @@ BOOLEAN: Document = {
     "type": "boolean",
     "variants": {"on": True, "off": False},
     "off_variant": "off",
+    "server_only": False,
 }
 ON: Document = {"enabled": True, "default": {"variant": "on"}}
 OFF = ON | {"enabled": False}

@@ -41,6 +41,7 @@ export function putFlag(key, policy = {}, definition = {}) {
         type: 'boolean',
         variants: { on: true, off: false },
         off_variant: 'off',
+        server_only: false,
         ...definition,
       },
     },

@@ -247,6 +247,10 @@ impl ChangeSet<'_> {
         if is_bulk || self.writes.len() > consequences::REVIEWED_WRITES_MAX {
             found.splice(0..0, consequences::enabled_in_bulk(before, &values));
         }
+        // A restore names the policies that it leaves off when it adapts the backup.
+        if self.is_restore {
+            return found;
+        }
         let lifted = BTreeSet::from_iter(lifted.iter().map(|one| &one.policy));
         let others = values
             .keys()

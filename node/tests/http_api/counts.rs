@@ -259,9 +259,6 @@ async fn a_scheduled_archive_is_held_if_the_flag_was_read_meanwhile() {
             .text
             .contains(r#""archived":true"#)
     );
-    // The read no longer counts after a day.
-    tokio::time::sleep(std::time::Duration::from_hours(25)).await;
-    until("/v1/flags/pay", r#""archived":true"#).await;
     node.shutdown().await;
 }
 

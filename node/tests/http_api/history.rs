@@ -391,7 +391,9 @@ async fn how_much_is_kept_is_a_setting() {
     // Of all: the object whose only change is trimmed is still there, unchanged since.
     let audit = api.get("/v1/audit").await.ok();
     let total = json!({"total": items(&audit).len() - 1});
-    api.replace(setting, total).await.ok();
+    api.replace(&format!("{setting}?delete_data=true"), total)
+        .await
+        .ok();
     let version = old.version();
     assert_eq!(lines("/v1/applications/old").await, 0);
     let then = api

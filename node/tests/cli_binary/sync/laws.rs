@@ -57,6 +57,13 @@ pub(super) fn policy_of(key: &str) -> ObjectId {
     ObjectId::policy("prod".parse().unwrap(), key)
 }
 
+/// Such a policy is deleted with its file: a killed feature can be retired.
+fn is_only_turned_off(base: &Parts, current: &Parts) -> bool {
+    let mut off = base.clone();
+    off.insert("enabled".into(), false.into());
+    off == *current
+}
+
 fn parts(value: &Value) -> Parts {
     let mut parts = Parts::new();
     for (name, value) in value.as_object().unwrap() {
@@ -325,11 +332,16 @@ impl<S: System> Search<S> {
                     }
                     Some(merged)
                 }
+                (None, Some(current))
+                    if base.is_some_and(|base| is_only_turned_off(base, current)) =>
+                {
+                    None
+                }
                 (file, current) => choose(base, file, current)?.cloned(),
             };
             let lifts = merged
                 .as_ref()
-                .is_none_or(|parts| parts.get("enabled") == Some(&true.into()));
+                .is_some_and(|parts| parts.get("enabled") == Some(&true.into()));
             if lifts && kill_switches.get(id).is_some_and(|at| *at > version) {
                 return Err(Ended::Conflict);
             }

@@ -337,7 +337,13 @@ export const definition = async (page, key) => {
     );
     return key === '+' ? [details, variants] : [variants, details];
   };
-  return editor(page, { kind: 'flag', key }, { ...start('boolean'), project, server_only: true }, fields, {
-    followers: (before, after) => variantRenames(page, key, before, after),
-  });
+  return editor(
+    page,
+    { kind: 'flag', key },
+    { ...start('boolean'), project, server_only: true },
+    fields,
+    {
+      followers: (before, after) => variantRenames(page, key, before, after),
+    },
+  );
 };

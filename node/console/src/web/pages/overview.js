@@ -195,7 +195,9 @@ function followKillSwitches(page, flags, report) {
       .sort((a, b) => b.value.version - a.value.version);
   // One version can hold the disables of several people.
   const disables = () =>
-    Map.groupBy(records(), (one) => JSON.stringify([disableOf(one), one.value.by, one.value.reason]));
+    Map.groupBy(records(), (one) =>
+      JSON.stringify([disableOf(one), one.value.by, one.value.reason]),
+    );
   const update = () =>
     report(
       page.error

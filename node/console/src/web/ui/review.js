@@ -71,7 +71,17 @@ function beforeAndAfter(page, edit) {
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {Map<string, Item>} flags @param {unknown} [live] @param {unknown} [tester] @param {MoveButton} [moveButton] */
 export function presented(
-  { summary, warnings, diffs, movers, effects_total: total, allowed, needs_approval, remaining, losses },
+  {
+    summary,
+    warnings,
+    diffs,
+    movers,
+    effects_total: total,
+    allowed,
+    needs_approval,
+    remaining,
+    losses,
+  },
   flags,
   live,
   tester,
