@@ -72,13 +72,13 @@ test('the overview ends an incident in one step, and launches nothing', async ({
     flags: ['checkout', 'pay', 'unreleased'],
   });
   await ui.open('');
-  await expect(page.locator('.attention h3')).toHaveCount(1);
+  await expect(page.locator('.attention li')).toHaveCount(1);
   await ui.inspect('incident');
   await ui.click('Undo turning off 3 flags');
   await expect(page.getByRole('dialog')).toContainText('pay');
   await ui.inspect('incident-undo');
   await ui.confirm('Undo');
-  await expect(page.locator('.attention h3')).toHaveCount(0);
+  await expect(page.locator('.attention li')).toHaveCount(0);
   expect(await cluster.variant('u', {}, 'pay')).toBe('on');
   expect(await cluster.variant('u', {}, 'unreleased')).toBe('off');
   expect(await recordOf(cluster, 'unreleased')).toBeUndefined();

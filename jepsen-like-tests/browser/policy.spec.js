@@ -134,7 +134,7 @@ test('a new flag is hidden from browsers until someone shows it', async ({ page,
   expect(await isHidden()).toBe(true);
   await ui.field('Show to browsers').check();
   await ui.click('Review and save');
-  await expect(page.getByRole('dialog')).toContainText(/browser/i);
+  await expect(page.getByRole('dialog')).toContainText('every visitor of a page');
   await ui.inspect('show-to-browsers');
   await ui.confirm();
   expect(await isHidden()).toBe(false);

@@ -253,7 +253,10 @@ test('the incident view undoes a period in one review, and keeps a kill switch',
     await cluster.variant('u', {}, 'search'),
     await cluster.variant('u', {}, 'checkout', 'production'),
   ]).toEqual(['off', 'off', 'on']);
-  await cluster.write(put('flag', 'search', { ...BOOLEAN, off_variant: 'on' }));
+  const { version } = await cluster.call('flags');
+  await cluster.call(`changes?ack=applied&base=${version}`, [
+    put('flag', 'search', { ...BOOLEAN, off_variant: 'on' }),
+  ]);
   await ui.click('Undo these changes');
   await ui.sees('pennon flag enable search --env=staging');
   await ui.click('15 minutes');

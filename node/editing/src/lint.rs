@@ -112,15 +112,21 @@ impl<'a> Write<'a> {
         (is_new && !unchecked.is_empty()).then_some(warning)
     }
 
-    /// What hiding a flag means for pages, and what it leaves visible.
+    /// What showing or hiding a flag means for pages, and what hiding leaves visible.
     fn of_visibility(&self, after: &dyn Objects) -> Vec<Warning> {
         let key = self.object.key();
         let is_hidden = |text: &str| Some(Flag::parse_stored(text).ok()?.server_only);
-        if !self.value.contains(visibility::FIELD)
-            || self.previous.and_then(is_hidden) != Some(false)
-            || is_hidden(self.value) != Some(true)
-        {
+        // A value that does not set the field keeps the stored one.
+        let written: serde_json::Value = serde_json::from_str(self.value).unwrap_or_default();
+        let Some(hides) = written[visibility::FIELD].as_bool() else {
             return Vec::new();
+        };
+        if self.previous.and_then(is_hidden) != Some(!hides) {
+            return Vec::new();
+        }
+        if !hides {
+            let message = format!("every visitor of a page can now see {key} and its value");
+            return vec![Code::VisibleToBrowsers.warning(message)];
         }
         let message = format!("pages that use {key} now get the default in their code");
         let mut found = vec![Code::HiddenFromBrowsers.warning(message)];

@@ -210,6 +210,7 @@ fn edits_keep_a_flag_hidden_until_it_is_shown() {
     }
     assert!(!node.run("flag list").out.contains("(browser)"));
     let shown = node.run("flag visibility h all -o json").exits(0).json();
+    assert_eq!(shown["warnings"][0]["code"], "visible-to-browsers");
     node.run("flag list").prints("boolean (browser)");
     assert!(!is_hidden());
     node.run(&format!("undo {}", shown["version"])).exits(0);
