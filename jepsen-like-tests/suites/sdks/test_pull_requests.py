@@ -146,7 +146,7 @@ def check(cluster, folder, flag, limit="5%"):
         old = json.loads(path.read_text()) if path.exists() else {}
         path.write_text(json.dumps(old | fields))
     line = f"apply --dry-run --markdown --max-moved {limit} --evidence --live 30s"
-    done = cluster.run(f"{line} --ignore-env staging -f", branch, codes=(0, 7))
+    done = cluster.run(f"{line} --ignore-env staging -f", branch, codes=(0, 1, 7))
     return done.returncode, done.stdout
 
 
@@ -163,5 +163,6 @@ def test_harmless_changes_pass_and_mistakes_stop_or_lead_the_review(company, tmp
         assert ("\n  web " in comment) == (flag == "country-on-pages")
     assert [flag for flag in HARMLESS if results[flag][0]] == INTENDED
     assert [flag for flag in MISTAKES if not results[flag][0]] == ["disabled"]
+    assert [flag for flag in ALL if results[flag][0] == 1] == ["archive-used"]
     _heading, sentence, *_ = results["disabled"][1].split("\n\n")
     assert sentence == "`Turns it off: everyone gets false.`"

@@ -22,17 +22,21 @@ use crate::{rollouts, visibility};
 /// The values that a restore is to leave.
 pub type Wanted = BTreeMap<ObjectId, Arc<str>>;
 
+/// The last value of a deleted object, if the history has it.
+pub type DeletedValue<'a> = &'a dyn Fn(&ObjectId) -> Option<serde_json::Value>;
+
 /// Changes `wanted` so that the restore turns on, deletes and shows nothing as a side effect, and says what it changed.
 pub fn adapt(
     view: &Machine,
     wanted: &mut Wanted,
     is_forced: bool,
     defaults: EventLimits,
+    deleted: DeletedValue<'_>,
 ) -> Vec<Warning> {
     let mut notes = keep_environments(view, wanted);
     notes.extend(keep_retentions(view, wanted, defaults));
     notes.extend(keep_policies(view, wanted, is_forced));
-    notes.extend(keep_hidden(view, wanted));
+    notes.extend(keep_hidden(view, wanted, deleted));
     notes
 }
 
@@ -97,20 +101,24 @@ fn keep_retentions(view: &Machine, wanted: &mut Wanted, defaults: EventLimits) -
     notes
 }
 
-fn keep_hidden(view: &Machine, wanted: &mut Wanted) -> Vec<Warning> {
+fn keep_hidden(view: &Machine, wanted: &mut Wanted, deleted: DeletedValue<'_>) -> Vec<Warning> {
     let mut notes = Vec::new();
     for (object, text) in wanted.iter_mut() {
-        if object.kind() != Kind::Flag
-            || !view.is_server_only(object.key())
-            || view.text(object) == Some(text)
-        {
+        if object.kind() != Kind::Flag || view.text(object) == Some(text) {
+            continue;
+        }
+        let last = match view.object(object) {
+            Some(_) => stored::value(view, object),
+            None => deleted(object).unwrap_or_default(),
+        };
+        if !visibility::is_hidden(&last) {
             continue;
         }
         // The planner reports a value that cannot be read.
         let Ok(mut value) = serde_json::from_str(text) else {
             continue;
         };
-        if visibility::keep_hidden(&mut value, &stored::value(view, object)) {
+        if visibility::keep_hidden(&mut value, &last) {
             *text = value.to_string().into();
             notes.push(Code::Note.warning(visibility::stays_hidden(object.key())));
         }

@@ -30,9 +30,10 @@ pub(crate) fn flag_of(view: &Machine, object: &ObjectId) -> Option<Flag> {
 /// Gives the new value of a policy under a kill switch the switch and the off variant that it has now.
 /// Returns the record if that changed the value.
 pub(crate) fn leave_off(view: &Machine, object: &ObjectId, new: &mut Value) -> Option<KillSwitch> {
-    let record = view.kill_switch(object)?;
-    let current: Policy = document(view, object)?;
+    let record = view.lasting_kill_switch(object)?;
     let mut policy = Policy::from_json(new).ok()?;
+    // A deleted policy has no off variant to keep.
+    let current = document(view, object).unwrap_or_else(|| policy.clone());
     if !policy.enabled && policy.off_variant == current.off_variant {
         return None;
     }

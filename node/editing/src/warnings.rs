@@ -271,7 +271,9 @@ impl ChangeSet<'_> {
         let notes = disables.filter_map(|RequestedWrite { object, .. }| {
             let record = after.kill_switch(object)?;
             // A repeated request finds its own write.
-            let is_repeated = self.before.version().get() >= record.version;
+            let is_own = self.before.version().get() >= record.version;
+            let earlier = self.before.kill_switch(object);
+            let is_repeated = is_own || earlier.is_some_and(|one| one.is_same_disable(&record));
             let was_off =
                 !is_repeated && self.before.text(object).and_then(is_enabled) == Some(false);
             was_off.then(|| {

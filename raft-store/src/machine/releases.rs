@@ -144,6 +144,12 @@ impl Machine {
 
     /// The record of a disabled policy. It is `None` for one that was turned off without a record, as a file does.
     pub fn kill_switch(&self, policy: &ObjectId) -> Option<KillSwitch> {
+        self.object(policy)?;
+        self.lasting_kill_switch(policy)
+    }
+
+    /// The same, also of a deleted policy. That record keeps an old backup or file from bringing the flag back on.
+    pub fn lasting_kill_switch(&self, policy: &ObjectId) -> Option<KillSwitch> {
         policy.environment()?;
         let found = self.object(&policy.sibling(Kind::KillSwitch))?;
         // Only the leader writes it. An unreadable one must still protect its flag.

@@ -33,7 +33,7 @@ impl Lift {
     /// Compares the texts of a flag and of its disabled policy, each before and after a write.
     pub fn find(flag: [Option<&str>; 2], policy: [Option<&str>; 2]) -> Option<Self> {
         let Some(new_policy) = policy[1] else {
-            return Some(Self::Deletes);
+            return policy[0].map(|_| Self::Deletes);
         };
         if is_enabled(new_policy) == Some(true) {
             return Some(Self::Enables);
@@ -121,7 +121,7 @@ pub fn lifted(machine: &Machine, values: &BTreeMap<&ObjectId, Option<&str>>) -> 
         [before, values.get(object).copied().unwrap_or(before)]
     };
     let lifted = policies.into_iter().filter_map(|policy| {
-        let record = machine.kill_switch(&policy)?;
+        let record = machine.lasting_kill_switch(&policy)?;
         let lift = Lift::find(texts(&policy.sibling(Kind::Flag)), texts(&policy))?;
         Some(Lifted {
             policy,
@@ -149,6 +149,7 @@ pub(super) fn update(
     let alerted = deleted.map(|(policy, _)| policy.sibling(Kind::Alert));
     let alerted = alerted.filter(|record| machine.object(record).is_some());
     let mut records = Vec::from_iter(alerted.map(|record| (record, None)));
+    let mut ended = BTreeSet::new();
     for lifted in lifted(machine, &values) {
         // A preview follows the definitions of its flags.
         let environment = lifted.policy.environment();
@@ -158,10 +159,19 @@ pub(super) fn update(
             check(&lifted, witness, decided)?;
         }
         let record = lifted.policy.sibling(Kind::KillSwitch);
-        if matches!(lifted.lift, Lift::Enables | Lift::Deletes) && !values.contains_key(&record) {
-            records.push((record, None));
+        let is_ended = match lifted.lift {
+            Lift::Enables => true,
+            // The previous release expects a policy beside each record.
+            Lift::Deletes => machine.level() < FEATURE_LEVEL,
+            Lift::Archives | Lift::ChangesOffValue => false,
+        };
+        if is_ended {
+            ended.insert(record);
         }
     }
+    ended.extend(in_deleted_environments(machine, &values));
+    ended.retain(|record| !values.contains_key(record));
+    records.extend(ended.into_iter().map(|record| (record, None)));
     let disabled = match own {
         None => {
             let changes = request.changes();
@@ -204,6 +214,23 @@ pub(super) fn update(
     });
     decided.writes.extend(writes);
     Ok(())
+}
+
+fn in_deleted_environments(
+    machine: &Machine,
+    values: &BTreeMap<&ObjectId, Option<&str>>,
+) -> Vec<ObjectId> {
+    let mut records = Vec::new();
+    for (object, value) in values {
+        if object.kind() == Kind::Environment
+            && value.is_none()
+            && let Ok(environment) = object.key().parse()
+        {
+            let own = machine.objects(Kind::KillSwitch, Some(&environment), None);
+            records.extend(own.map(|(record, _)| record.clone()));
+        }
+    }
+    records
 }
 
 /// Says which kill switches the author of a change set has seen.

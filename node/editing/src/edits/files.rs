@@ -139,6 +139,11 @@ impl Past {
             .filter(|_| !self.applier.is_exported_since || is_copy)
     }
 
+    /// Whether the object has never existed.
+    pub(super) fn is_empty(&self) -> bool {
+        self.is_whole && self.changes.is_empty() && self.began_as.is_none()
+    }
+
     /// Merges a file, or null for a deleted one. `is_exported`: the file names a version.
     pub fn merge(
         &self,
@@ -316,7 +321,11 @@ pub(super) fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged)
         )
         .filter(|lift| !lift.retires())
     };
-    if lift(flag, policy) == Some(Lift::Enables) {
+    if lift(flag, policy) == Some(Lift::Enables) && policy.current.is_null() {
+        // No conflict: until the policy is back, nobody could end its kill switch or export it.
+        policy.value[ENABLED] = false.into();
+        policy.note(Some(ENABLED), cause(), false);
+    } else if lift(flag, policy) == Some(Lift::Enables) {
         policy.keep(Some(ENABLED), cause(), true);
     }
     if lift(flag, policy).is_some() && policy.value["off_variant"] != policy.current["off_variant"]

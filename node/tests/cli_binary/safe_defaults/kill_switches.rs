@@ -226,3 +226,91 @@ fn a_disable_of_an_imported_boolean_serves_false_until_it_ends() {
         .exits(0)
         .complains("default in their code");
 }
+
+#[test]
+fn the_undo_of_a_disable_does_not_launch_a_flag_whose_rollout_was_cancelled() {
+    for company in [Company::new(), Company::at_the_floor()].map(with_flags) {
+        company.all(&["rollout start b -e prod --steps 10,100 --every 1h"]);
+        let undo = company.disable("b --reason INC-1");
+        company.all(&["rollout cancel b -e prod", &undo]);
+        assert_eq!(company.served("b"), false);
+        assert_eq!(company.reasons(), [] as [Value; 0]);
+    }
+}
+
+#[test]
+fn a_kill_switch_outlasts_the_deletion_of_its_flag() {
+    let deletion = "flag delete a --with-policies";
+    let on = r#"{"enabled":true,"default":{"variant":"on"}}"#;
+    for (deletion, creation, code) in [
+        (deletion, "restore DIR/backup --yes", 0),
+        (
+            "policy delete a -e prod",
+            "flag promote a --from staging --to prod --yes",
+            0,
+        ),
+        (
+            "policy delete a -e prod",
+            &format!("policy put a -e prod --value {on}"),
+            4,
+        ),
+    ] {
+        let company = with_flags(Company::new());
+        company.all(&[
+            "flag enable a -e staging",
+            "backup DIR/backup",
+            "flag disable a -e prod --reason INC-1",
+            deletion,
+        ]);
+        company
+            .run(creation)
+            .exits(code)
+            .complains_or_prints("INC-1");
+        assert_ne!(company.served("a"), true, "{creation}");
+        company.all(&["flag enable a -e prod"]);
+        assert_eq!(company.reasons(), [] as [Value; 0]);
+    }
+}
+
+#[test]
+fn the_revert_of_a_removal_brings_a_killed_flag_back_off() {
+    let company = with_flags(Company::new());
+    let sync = "sync -f DIR/files --yes --prune";
+    company.all(&["export -f DIR/files --name shop", sync]);
+    company.disable("a --reason INC-1");
+    let paths = ["flags", "environments/prod/policies"]
+        .map(|folder| company.path(&format!("files/{folder}/a.json")));
+    let texts = paths.each_ref().map(|path| std::fs::read(path).unwrap());
+    for path in &paths {
+        std::fs::remove_file(path).unwrap();
+    }
+    company.all(&[sync]);
+    company.run("flag get a").exits(3);
+    for (path, text) in paths.iter().zip(texts) {
+        std::fs::write(path, text).unwrap();
+    }
+    company.run(sync).exits(0).complains_or_prints("INC-1");
+    company.all(&[sync]);
+    assert_eq!(company.served("a"), false);
+}
+
+#[test]
+fn a_deleted_environment_takes_its_kill_switches_along() {
+    let company = with_flags(Company::new());
+    company.all(&[
+        "flag disable a b -e prod",
+        "policy delete a -e prod",
+        "env delete prod --with-policies --yes",
+        "env create prod",
+    ]);
+    assert_eq!(company.reasons(), [] as [Value; 0]);
+}
+
+#[test]
+fn a_repeated_disable_claims_no_new_kill_switch() {
+    let company = with_flags(Company::new());
+    let disable = "flag disable a -e prod --reason INC-1";
+    company.all(&[disable]);
+    let said = company.run(disable).exits(0);
+    assert!(!said.err.contains("new kill switch"), "{}", said.err);
+}

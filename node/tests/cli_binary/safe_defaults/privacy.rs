@@ -99,3 +99,20 @@ fn beyond_loopback_a_node_and_a_relay_need_tls() {
         .start(&api, &[("PENNON_PLAINTEXT", "true")])
         .says("is ready");
 }
+
+#[test]
+fn a_token_without_environments_reads_nothing() {
+    let company = Company::new();
+    let secret = |line: &str| company.json(line)["token"].as_str().unwrap().to_owned();
+    let admin = secret("token create --kind admin");
+    let writer = secret(&format!(
+        "token create --kind writer -e staging --token {admin}"
+    ));
+    company.all(&[&format!("env delete staging --yes --token {admin}")]);
+    for line in ["flag list", "audit", "flag create f"] {
+        company
+            .run(&format!("{line} --token {writer}"))
+            .exits(6)
+            .complains("were deleted");
+    }
+}

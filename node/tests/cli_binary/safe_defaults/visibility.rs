@@ -118,3 +118,36 @@ fn doctor_names_a_hidden_flag_that_a_visitor_cannot_tell_from_a_missing_one() {
     let doctor = doctor.prints("pay, which is hidden from browsers");
     assert!(!doctor.out.contains("yap"), "{}", doctor.out);
 }
+
+#[test]
+fn a_restore_brings_back_a_deleted_hidden_flag_hidden() {
+    let company = company();
+    company.all(&[
+        "backup DIR/backup",
+        "flag visibility old server-only",
+        "flag delete old",
+    ]);
+    company
+        .run("restore DIR/backup --yes")
+        .exits(0)
+        .complains("stays hidden");
+    assert!(company.is_hidden("old"));
+}
+
+#[test]
+fn a_copy_of_a_file_of_an_old_export_is_a_new_flag() {
+    for command in ["sync", "apply"] {
+        let company = company();
+        company.all(&["export -f DIR/files --name shop"]);
+        company.edit_file("files/flags/old.json", "server_only", Value::Null);
+        let [old, copy] =
+            ["old", "copy"].map(|key| company.path(&format!("files/flags/{key}.json")));
+        std::fs::copy(old, copy).unwrap();
+        let line = format!("{command} -f DIR/files --yes");
+        company.all(&[&line, &line, "diff -f DIR/files"]);
+        assert_eq!(
+            ["old", "copy"].map(|flag| company.is_hidden(flag)),
+            [false, true]
+        );
+    }
+}

@@ -121,7 +121,8 @@ const isUndelivered = (version, clients) =>
 /** @param {Item<KillSwitch>} record @param {Map<string, Item>} flags @param {ClientList} [clients] */
 function needsAttention({ key, value }, flags, clients) {
   if (isUndelivered(value.version, clients)) return true;
-  if (flags.get(key)?.value.archived) return false;
+  // A record outlasts the deletion of its flag.
+  if (!flags.has(key) || flags.get(key)?.value.archived) return false;
   return Number(value.at_ms) > Date.now() - RECENT_MS;
 }
 

@@ -68,6 +68,17 @@ impl File {
         value
     }
 
+    /// The same, but a copy of another object's file is a new file, whatever version it names.
+    fn value_after(&self, past: &Past, object: &ObjectId, current: &Value) -> Value {
+        let is_copy = self.version > 0 && past.is_empty();
+        let file = Self {
+            text: self.text.clone(),
+            version: self.version,
+            is_exported: self.is_exported && !is_copy,
+        };
+        file.value(object, current)
+    }
+
     fn differs(&self, object: &ObjectId, current: Option<&Compact>) -> bool {
         if self.text.as_ref() == current {
             return false;
@@ -362,7 +373,7 @@ impl Planner<'_> {
                     };
                 let mut merged = past.merge(&object, &value, file.version > 0, &current);
                 if current.is_null() && merged.kept.is_empty() {
-                    merged.value = file.value(&object, &current);
+                    merged.value = file.value_after(&past, &object, &current);
                 }
                 self.merges.insert(object.clone(), merged);
             }
@@ -390,7 +401,7 @@ impl Planner<'_> {
             let known = self.files.get(&policy).map_or(0, |file| file.version);
             let Some(record) = self
                 .view
-                .kill_switch(&policy)
+                .lasting_kill_switch(&policy)
                 .filter(|one| one.version > known)
             else {
                 continue;

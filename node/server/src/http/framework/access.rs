@@ -46,6 +46,12 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
                 false => "invalid token: it has expired; create a new one with pennon token create",
             }));
         }
+        if !token.is_sign_in() && !token.covers_all() && token.environments().is_empty() {
+            return Err(Problem::forbidden(format!(
+                "the environments of token {} were deleted; create a new one with pennon token create",
+                token.id
+            )));
+        }
         // A kill switch is never limited, and neither is aborting a rollout.
         if call.is_dry_run() || !(call.route.disables() || call.route.action().1 == Some("cancel"))
         {

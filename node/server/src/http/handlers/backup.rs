@@ -125,9 +125,16 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
         let skipping = {
             let (view, backed_up, records) = (view.clone(), backed_up.clone(), records.clone());
             let defaults = default_limits(core);
+            let history = core.raft.changes();
             core.compute(move || {
                 let mut wanted = Wanted::clone(&backed_up);
-                let skipped = restore::adapt(&view, &mut wanted, is_forced, defaults);
+                // A history that cannot be read must not stop a restore.
+                let deleted = |object: &ObjectId| {
+                    let deletion = history.as_of(object, view.version()).ok()??;
+                    let last = history.replaced_by(&deletion).ok()??;
+                    serde_json::from_str(&last.value?).ok()
+                };
+                let skipped = restore::adapt(&view, &mut wanted, is_forced, defaults, &deleted);
                 let recorded = restore::applied_files(&view, &records, &backed_up, &wanted);
                 (Arc::new(wanted), skipped, recorded)
             })

@@ -66,7 +66,11 @@ pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
         let (data, removals): (Vec<_>, Vec<_>) =
             refused.iter().partition(|loss| loss.removal.is_none());
         let named = removals.into_iter().take(NAMED_MAX).chain(data);
-        plan.left = Some(named.map(|loss| with_remedy(loss, &call.caller)).collect());
+        plan.left = Some(
+            named
+                .map(|loss| with_remedy(&view, loss, &call.caller))
+                .collect(),
+        );
     }
     add_warnings(&call, view, &mut plan).await?;
     Ok(Answer::json(decided, json::text(&plan)))
@@ -92,10 +96,12 @@ async fn merged(
 }
 
 /// Names the command that ends a feature now, since its file waits until nobody reads it.
-fn with_remedy(loss: &Loss, caller: &Caller) -> Warning {
+fn with_remedy(view: &MachineView, loss: &Loss, caller: &Caller) -> Warning {
     let mut warning = loss.warning.clone();
     if let Some(removal) = &loss.removal
         && matches!(removal.cause, Cause::Deletion | Cause::Archive)
+        && let policy = ObjectId::policy(removal.environment.clone(), removal.flag.as_str())
+        && view.kill_switch(&policy).is_none()
     {
         let environment = ObjectId::environment_object(removal.environment.shared());
         let name = if caller.may_see(&environment) {

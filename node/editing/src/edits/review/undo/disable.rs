@@ -7,14 +7,17 @@ use pennon_evaluator::Version;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_raft_store::command::{Change, Kind, ObjectId, Refusal};
 use pennon_raft_store::plan::restore_off_variant;
-use pennon_raft_store::values::{BeforeDisable, KillSwitch, StoredValue, SwitchState};
+use pennon_raft_store::values::{
+    BeforeDisable, KillSwitch, PendingState, StoredValue, SwitchState,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Editor;
 use crate::edits::{EditError, Edited, invalid, note};
-use crate::stored;
+use crate::shell::argument;
 use crate::warnings::stays_off;
+use crate::{rollouts, stored};
 
 /// The record that a disable wrote, by policy.
 pub(super) type Disables = BTreeMap<ObjectId, KillSwitch>;
@@ -124,8 +127,16 @@ impl Editor {
         let flag = object.key();
         let record_id = object.sibling(Kind::KillSwitch);
         if let Some(earlier) = before.record {
-            let message =
-                format!("{flag} stays off, and gets back its kill switch: it was {earlier}");
+            let version = earlier
+                .replaced
+                .as_ref()
+                .map_or(earlier.version, |one| one.version);
+            let environment = object.environment().map_or("", |key| key.as_str());
+            let message = format!(
+                "{flag} stays off, and gets back its kill switch: it was {earlier}. \
+                 To end that too: pennon undo {version} --key={} --env={environment}",
+                argument(flag)
+            );
             edited.notes.push(note(message));
             edited.values.push((record_id, json!(earlier)));
             return Ok(());
@@ -135,15 +146,19 @@ impl Editor {
         if let Some(replaced) = &before.off_variant {
             restore_off_variant(&self.flag_of(object)?, &mut policy, replaced);
         }
-        policy.enabled = before.state == SwitchState::On;
+        let has_lost_launch = self.has_lost_its_launch(object, before.version);
+        policy.enabled = before.state == SwitchState::On && !has_lost_launch;
         let value = if before.state == SwitchState::NoPolicy && self.is_placeholder(object)? {
             Value::Null
         } else {
             policy.to_json_like(&written)
         };
         if !policy.enabled {
-            let message =
-                format!("{flag} was not on before the disable, so only its kill switch ends");
+            let why = match has_lost_launch {
+                true => "was on only for a rollout that has ended",
+                false => "was not on before the disable",
+            };
+            let message = format!("{flag} {why}, so only its kill switch ends");
             edited.notes.push(note(message));
             edited.values.push((record_id, Value::Null));
         }
@@ -151,6 +166,21 @@ impl Editor {
             edited.values.push((object.clone(), value));
         }
         Ok(())
+    }
+
+    /// Whether a rollout had turned the flag on, and was taken back after the disable. The policy then has the default
+    /// from before the rollout, which was never served (E3).
+    fn has_lost_its_launch(&self, policy: &ObjectId, disabled_at: u64) -> bool {
+        rollouts::of(&self.view, policy).any(|rollout| {
+            let is_launch = rollout
+                .writes
+                .iter()
+                .all(|write| write.before["enabled"] != true);
+            is_launch
+                && rollout.state != PendingState::Applied
+                && rollout.started().is_some_and(|at| at < disabled_at)
+                && rollout.ended().is_some_and(|at| at > disabled_at)
+        })
     }
 
     /// What a disable below feature level 16 replaced, from the history.
