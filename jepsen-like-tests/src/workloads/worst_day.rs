@@ -57,13 +57,14 @@ impl Target {
     /// When the write fails.
     pub async fn enable_flag(&self) -> Result<()> {
         let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
-        let policy = json!({"enabled": true, "default": {"variant": "on"}});
         let changes = json!([
             {"op": "put", "kind": "environment", "key": ENVIRONMENT, "value": {}},
             {"op": "put", "kind": "flag", "key": FLAG, "value": flag},
-            {"op": "put", "kind": "policy", "environment": ENVIRONMENT, "key": FLAG, "value": policy},
         ]);
-        let call = Call::post("/v1/changes?ack=applied", &changes);
+        let creation = Call::post("/v1/changes", &changes);
+        self.succeed("creating the flag", &creation).await?;
+        let path = format!("/v1/environments/{ENVIRONMENT}/flags/{FLAG}:enable?ack=applied");
+        let call = Call::post(path, &json!({}));
         self.succeed("enabling the flag", &call).await.map(drop)
     }
 

@@ -271,14 +271,16 @@ impl ChangeSet<'_> {
         let notes = disables.filter_map(|RequestedWrite { object, .. }| {
             let record = after.kill_switch(object)?;
             // A repeated request finds its own write.
-            let is_own = self.before.version().get() >= record.version;
-            let earlier = self.before.kill_switch(object);
-            let is_repeated = is_own || earlier.is_some_and(|one| one.is_same_disable(&record));
+            let is_repeated = self.before.version().get() >= record.version;
+            let outcome = match self.before.kill_switch(object) {
+                Some(earlier) if earlier.is_same_disable(&record) => "keeps its",
+                _ => "has a new",
+            };
             let was_off =
                 !is_repeated && self.before.text(object).and_then(is_enabled) == Some(false);
             was_off.then(|| {
                 Code::Note.warning(format!(
-                    "{} was already off, and has a new kill switch (version {})",
+                    "{} was already off, and {outcome} kill switch (version {})",
                     place(object),
                     record.version
                 ))

@@ -68,17 +68,6 @@ impl File {
         value
     }
 
-    /// The same, but a copy of another object's file is a new file, whatever version it names.
-    fn value_after(&self, past: &Past, object: &ObjectId, current: &Value) -> Value {
-        let is_copy = self.version > 0 && past.is_empty();
-        let file = Self {
-            text: self.text.clone(),
-            version: self.version,
-            is_exported: self.is_exported && !is_copy,
-        };
-        file.value(object, current)
-    }
-
     fn differs(&self, object: &ObjectId, current: Option<&Compact>) -> bool {
         if self.text.as_ref() == current {
             return false;
@@ -259,10 +248,11 @@ impl Planner<'_> {
                 }
             };
             let version = file.exported_version.filter(|_| is_ours).unwrap_or(0);
+            let is_exported = file.exported_version.is_some_and(|version| version > 0);
             let file = File {
                 text: Some(text),
                 version,
-                is_exported: file.exported_version.is_some_and(|version| version > 0),
+                is_exported: is_exported && !self.is_copy(&object, version)?,
             };
             if self.files.insert(object.clone(), file).is_some() {
                 return Err(invalid(format!("the {object} has two files")));
@@ -332,6 +322,15 @@ impl Planner<'_> {
         }
     }
 
+    /// Whether a flag's file names a version of this cluster, although the flag has never existed here.
+    fn is_copy(&self, object: &ObjectId, version: u64) -> Result<bool, EditError> {
+        if object.kind() != Kind::Flag || version == 0 || self.view.object(object).is_some() {
+            return Ok(false);
+        }
+        let past = (self.read_past)(object, version, Default::default());
+        Ok(past.map_err(EditError::History)?.is_empty())
+    }
+
     /// Forgets the removed files whose objects stay owned.
     fn merge(&mut self, prunes: bool) -> Result<(), EditError> {
         for (object, file) in std::mem::take(&mut self.files) {
@@ -373,7 +372,7 @@ impl Planner<'_> {
                     };
                 let mut merged = past.merge(&object, &value, file.version > 0, &current);
                 if current.is_null() && merged.kept.is_empty() {
-                    merged.value = file.value_after(&past, &object, &current);
+                    merged.value = file.value(&object, &current);
                 }
                 self.merges.insert(object.clone(), merged);
             }

@@ -173,10 +173,10 @@ impl Planner<'_> {
             return Ok(None);
         }
         let current = or_null(text.as_ref());
+        let value = file.value(object, &current);
         let version = stored.map(|found| found.version.get());
         if version == Some(file.version) {
             // Nothing was written since the export, so every difference is the file's edit.
-            let value = file.value(object, &current);
             let kept = Vec::new();
             return Ok(Some(Merged {
                 current,
@@ -197,7 +197,6 @@ impl Planner<'_> {
             // What the history lacks must not be taken for something that did not happen.
             past = Past::new(past.applier);
         }
-        let value = file.value_after(&past, object, &current);
         Ok(Some(past.merge(object, &value, file.version > 0, &current)))
     }
 
