@@ -75,6 +75,12 @@ pub(super) async fn exporting_again_keeps_the_edits_of_its_files(commit: &'stati
         .unwrap();
     // The flag `conflicting` cannot be merged.
     assert_eq!(export.status.code(), Some(4), "{export:?}");
+    // An export now spells out what the stored definitions leave unsaid.
+    for entry in std::fs::read_dir(released.path("unfinished/files/flags")).unwrap() {
+        let path = entry.unwrap().path();
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(path, text.replace(",\n  \"server_only\": false", "")).unwrap();
+    }
     let diff = Command::new("diff")
         .args(["-ru", "exported-again", "files"])
         .current_dir(released.path("unfinished"))

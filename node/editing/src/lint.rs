@@ -265,13 +265,17 @@ fn orphaned_rule(after: &Machine, experiment: &ObjectId, previous: &str) -> Opti
     ))
 }
 
-/// What a policy serves while it is off.
-pub fn off_value(objects: &dyn Objects, policy: &ObjectId) -> Option<String> {
+/// What a policy serves while it is off. A kill switch replaces the caller's default with false.
+pub fn off_value(objects: &dyn Objects, policy: &ObjectId, is_kill_switch: bool) -> Option<String> {
     let flag = Flag::parse_stored(objects.text(&policy.sibling(Kind::Flag))?).ok()?;
     let policy = objects
         .text(policy)
         .and_then(|text| Policy::parse_stored(text).ok());
-    Some(words::off_value(&flag.under(policy.as_ref())))
+    let mut flag = flag.under(policy.as_ref());
+    if is_kill_switch && flag.value_type == FlagType::Boolean {
+        flag.off_variant = flag.control_variant().to_owned();
+    }
+    Some(words::off_value(&flag))
 }
 
 /// Warns if disabling this policy leaves the result to the callers, whose default may be "on".

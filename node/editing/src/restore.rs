@@ -217,9 +217,12 @@ pub fn applied_files(
     let writes = ids.into_iter().filter_map(|id| {
         let object = AppliedFile::subject_or_self(&id);
         let after = wanted.get(&object).map(|text| &**text);
-        let text = records
-            .get(&id)
-            .map_or(r#"{"is_removed":true}"#, |text| text);
+        let text = match records.get(&id) {
+            Some(text) => text,
+            // Its file came later, so only what that file has in addition to the backup is an edit.
+            None if backed_up.contains_key(&object) => r#"{"is_released":true}"#,
+            None => r#"{"is_removed":true}"#,
+        };
         let text = match AppliedFile::parse(text) {
             Ok(mut record) => {
                 // An object that the restore skips no longer equals its file.

@@ -151,7 +151,9 @@ impl ChangeSet<'_> {
         });
         let objects = self.overlay(after);
         let notes = disables.by_ref().take(WARNINGS_MAX).filter_map(|write| {
-            let value = lint::off_value(&objects, &write.object)?;
+            // On a follower, the objects may not have the write yet.
+            let is_kill_switch = write.operation == Operation::Enable(false);
+            let value = lint::off_value(&objects, &write.object, is_kill_switch)?;
             Some(format!(
                 "while it is off, {} serves {value} to all subjects",
                 place(&write.object)

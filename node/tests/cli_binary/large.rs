@@ -85,7 +85,7 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
     }
     // One of the first change sets turns a flag on, and the last one is invalid.
     node.run("flag create f4000").exits(0);
-    node.run("flag disable f4000 -e e").exits(0);
+    node.run("flag rollout f4000 -e e on=0").exits(0);
     let last = "files/environments/e/policies/f1000.json";
     let valid = std::fs::read(path(last)).unwrap();
     let mut invalid: serde_json::Value = serde_json::from_slice(&valid).unwrap();
@@ -99,7 +99,7 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
     std::fs::write(path(last), valid).unwrap();
     node.run_with("apply --yes --force -f", &[&path("files")])
         .exits(0)
-        .complains("this enables f4000 in e");
+        .complains("f4000 in e");
     node.run_with("backup", &[&path("full")]).exits(0);
     node.run_with("restore --yes", &[&path("empty")])
         .exits(0)

@@ -305,7 +305,7 @@ fn accept_undo(draft: &DraftBatch, witness: Witness, decided: &mut Decided) -> R
         if object.kind() == Kind::Alert {
             return Err(not_editable());
         }
-        let current = draft.machine.kill_switch(&policy);
+        let current = draft.machine.lasting_kill_switch(&policy);
         if let Some(current) = current.filter(|current| !witness.has_seen(current)) {
             let why =
                 format!("this replaces a kill switch that is newer: the {policy} was {current}");

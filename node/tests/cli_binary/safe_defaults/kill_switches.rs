@@ -314,3 +314,33 @@ fn a_repeated_disable_claims_no_new_kill_switch() {
     let said = company.run(disable).exits(0);
     assert!(!said.err.contains("new kill switch"), "{}", said.err);
 }
+
+#[test]
+fn the_undo_of_an_old_disable_launches_no_new_flag_of_the_same_key() {
+    let relaunch = ["flag create a", "flag rollout a -e prod on=100"];
+    for since in [&[][..], &relaunch] {
+        let company = with_flags(Company::new());
+        let undo = company.disable("a --reason INC-1");
+        company.all(&["flag delete a --with-policies"]);
+        company.all(since);
+        company.all(&[&undo]);
+        assert_ne!(company.served("a"), true);
+        assert_eq!(company.reasons(), [] as [Value; 0]);
+    }
+}
+
+#[test]
+fn a_kill_switch_after_a_restore_is_no_conflict_for_a_file_that_is_newer_than_the_backup() {
+    let company = with_flags(Company::new());
+    let [export, sync] = ["export -f DIR/files --name shop", "sync -f DIR/files --yes"];
+    company.all(&[export, sync, "flag enable c -e prod", "backup DIR/backup"]);
+    company.all(&[export, sync, "restore DIR/backup --yes"]);
+    company.disable("c --reason INC-1");
+    company.edit_file(
+        "files/environments/prod/policies/a.json",
+        "enabled",
+        json!(false),
+    );
+    company.all(&[sync, export]);
+    assert_eq!([company.served("a"), company.served("c")], [false, false]);
+}

@@ -310,7 +310,7 @@ fn refused(call: &Call, caller: &Caller) -> Problem {
             format!("a token for {environment:?}")
         }
         (Permission::Evaluate | Permission::Report, None) => {
-            format!("an admin token, or an environment in the {ENVIRONMENT} header")
+            format!("an environment in the {ENVIRONMENT} header")
         }
     };
     let caller = described(caller);

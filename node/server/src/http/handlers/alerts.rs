@@ -152,7 +152,7 @@ async fn disable(
     origin.alerts = Some(firings.into_iter().map(|(firing, _)| firing).collect());
     let write = RequestedWrite::new(policy.clone(), Operation::Enable(false), Expected::Any);
     write::decide(call, Request::new(vec![write], origin), false).await?;
-    Ok(off_value(&*call.core()?.view(), &policy))
+    Ok(off_value(&*call.core()?.view(), &policy, true))
 }
 
 fn reason(alert: &NotifiedAlert) -> String {

@@ -118,7 +118,7 @@ pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Resul
         failure = failure.hint(match is_forced {
             false => {
 "blocked: make the same edit at the vendor, or overwrite it with --force. \
-                 Only pennon flag enable ends a kill switch."
+                 A kill switch stays even then."
 }
             true => {
                 "blocked: end its rollout or experiment, or end its kill switch with pennon flag enable."

@@ -198,6 +198,7 @@ impl Cluster {
             has_new_version: old != new,
             has_policy: new.is_some(),
             has_kill_switch: after.kill_switch(&policy).is_some(),
+            has_lasting_kill_switch: after.lasting_kill_switch(&policy).is_some(),
         })
     }
 

@@ -101,6 +101,8 @@ pub(super) struct Response {
     pub(super) has_new_version: bool,
     pub(super) has_policy: bool,
     pub(super) has_kill_switch: bool,
+    /// The same, also if the policy is deleted.
+    pub(super) has_lasting_kill_switch: bool,
 }
 
 #[derive(Clone)]
@@ -745,7 +747,7 @@ impl EnvironmentRecord {
         if self.is_killed && entry.after.asked.is_on && !has_seen_it {
             return Err(Stop::Violation("E5: it ended a kill switch".into()));
         }
-        self.is_killed = response.has_kill_switch;
+        self.is_killed = response.has_lasting_kill_switch;
         for earlier in self.history.iter_mut().chain(&mut self.waiting) {
             earlier.since.push(entry.command);
         }

@@ -88,7 +88,7 @@ impl Editor {
         let mut later = None;
         for (policy, record) in disables {
             self.check_access(policy)?;
-            match self.view.kill_switch(policy) {
+            match self.view.lasting_kill_switch(policy) {
                 Some(current) if current.is_same_disable(record) => {
                     base = base.max(current.version);
                     self.undo_disable(policy, record, edited)?;
@@ -120,12 +120,20 @@ impl Editor {
         record: &KillSwitch,
         edited: &mut Edited,
     ) -> Result<(), EditError> {
+        let flag = object.key();
+        let record_id = object.sibling(Kind::KillSwitch);
+        // A policy that was created since may be that of another feature with the same key.
+        if self.was_deleted_since(object, record.version)? {
+            let message =
+                format!("the {object} was deleted after the disable, so only its kill switch ends");
+            edited.notes.push(note(message));
+            edited.values.push((record_id, Value::Null));
+            return Ok(());
+        }
         let before = match &record.replaced {
             Some(before) => before.clone(),
             None => self.before_unrecorded(object, record)?,
         };
-        let flag = object.key();
-        let record_id = object.sibling(Kind::KillSwitch);
         if let Some(earlier) = before.record {
             let version = earlier
                 .replaced
@@ -166,6 +174,23 @@ impl Editor {
             edited.values.push((object.clone(), value));
         }
         Ok(())
+    }
+
+    fn was_deleted_since(&self, policy: &ObjectId, since: u64) -> Result<bool, EditError> {
+        let Some(stored) = self.view.object(policy) else {
+            return Ok(true);
+        };
+        let mut version = stored.version;
+        while version.get() > since {
+            let Some(change) = (self.history)(policy, version)? else {
+                break;
+            };
+            match change.previous {
+                Some(previous) => version = previous,
+                None => return Ok(change.version.get() > since),
+            }
+        }
+        Ok(false)
     }
 
     /// Whether a rollout had turned the flag on, and was taken back after the disable. The policy then has the default

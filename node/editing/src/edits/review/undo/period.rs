@@ -363,7 +363,10 @@ impl Editor {
             return;
         }
         let unrecorded = undo.earlier.disables.get(object).filter(|_| policy.enabled);
-        let record = view.kill_switch(object).or(unrecorded.cloned());
+        let record = view.lasting_kill_switch(object).or(unrecorded.cloned());
+        if current.is_none() && view.lasting_kill_switch(object).is_some() {
+            policy.enabled = false;
+        }
         if let Some((record, current)) = record.zip(current.as_ref()) {
             let was_enabled = std::mem::replace(&mut policy.enabled, false);
             if was_enabled {
