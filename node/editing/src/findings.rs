@@ -172,7 +172,10 @@ pub fn releases(
             ),
             Obstacle::Suspended => (
                 Severity::Warning,
-                format!("Cancel it, or resume it once its flag has no kill switch: pennon pending resume {key}"),
+                format!(
+                    "Cancel it, or resume it once its flag has no kill switch: \
+                     pennon pending resume {key}"
+                ),
             ),
             Obstacle::Lapsed => {
                 let remedy = lapses::remedy(view, key, change, now_ms);

@@ -68,7 +68,8 @@ fn keep_environments(view: &Machine, wanted: &mut Wanted) -> Vec<Warning> {
             }
         }
         notes.push(Code::Note.warning(format!(
-            "the {settings} is not in the backup, and stays; to delete it: pennon env delete {environment} --with-policies"
+            "the {settings} is not in the backup, and stays; \
+             to delete it: pennon env delete {environment} --with-policies"
         )));
     }
     notes
@@ -145,7 +146,8 @@ fn keep_policies(view: &Machine, wanted: &mut Wanted, is_forced: bool) -> Vec<Wa
         keep_guards(view, wanted, &policy, &rollout);
         if rollout.state.is_open() && rollout.started_rollout().is_some_and(Ramp::is_guarded) {
             let message = format!(
-                "skipped the {policy}: it would get a rule of rollout {key} that no guard watches; force the restore to accept that"
+                "skipped the {policy}: it would get a rule of rollout {key} that no guard watches; \
+                 force the restore to accept that"
             );
             skipped.insert(policy, Code::Rollout.warning(message));
             continue;

@@ -85,7 +85,10 @@ impl OldClients {
         let writes = json!([
             {"op": "put", "kind": "policy", "environment": "compat", "key": "split", "value": policy},
         ]);
-        let call = Call::post(format!("/v1/changes?{DELIVERED}"), &writes);
+        // With this base, the write ends the kill switch of the round before.
+        let seen = send(cluster, at, Call::get("/v1/environments")).await?;
+        let path = format!("/v1/changes?{DELIVERED}&base={}", seen["version"]);
+        let call = Call::post(path, &writes);
         let written = send(cluster, at, call).await?;
         self.receive("the policy", &written, expected).await
     }

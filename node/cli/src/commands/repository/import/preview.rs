@@ -117,11 +117,12 @@ pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Resul
     if has(Status::Held) {
         failure = failure.hint(match is_forced {
             false => {
-"blocked: make the same edit at the vendor, or overwrite it with --force. \
+                "blocked: make the same edit at the vendor, or overwrite it with --force. \
                  A kill switch stays even then."
-}
+            }
             true => {
-                "blocked: end its rollout or experiment, or end its kill switch with pennon flag enable."
+                "blocked: end its rollout or experiment, \
+                 or end its kill switch with pennon flag enable."
             }
         });
     }
