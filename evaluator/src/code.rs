@@ -73,6 +73,7 @@ codes! {
     FlagInUse = "flag-in-use",
     InvalidEdit = "invalid-edit",
     KillSwitch = "kill-switch",
+    ReviewOutdated = "review-outdated",
     Managed = "managed",
     NoProject = "no-project",
     NotSignedIn = "not-signed-in",

@@ -6,7 +6,7 @@ mod weights;
 
 use serde::{Deserialize, Serialize};
 
-use crate::document::{Policy, Rule, Segment};
+use crate::document::{Clause, Policy, Rule, Segment};
 use crate::{Code, FlagConfig, FlagKey, SegmentKey};
 
 /// The maximum number of warnings for one object.
@@ -87,6 +87,13 @@ pub fn key(key: &str) -> Vec<Warning> {
 pub fn members(ids: &[String]) -> Vec<Warning> {
     let mut warnings = Warnings::default();
     clauses::check_subjects(ids, "/ids", &mut warnings);
+    warnings.0
+}
+
+/// Checks the conditions of one rule, which the pointers call the first.
+pub fn conditions(when: &[Clause]) -> Vec<Warning> {
+    let mut warnings = Warnings::default();
+    clauses::check(when, 0, &mut warnings);
     warnings.0
 }
 

@@ -17,6 +17,7 @@ mod applied_files;
 mod approvals;
 mod binding;
 mod bounds;
+mod combined;
 mod derive;
 mod displacement;
 mod experiments;
@@ -35,6 +36,7 @@ mod reach;
 mod rebuilt;
 mod roles;
 mod rule_shares;
+mod scheduled_removals;
 mod switches;
 mod tokens;
 mod value_schemas;
@@ -74,6 +76,7 @@ pub use self::projects::check_projects;
 pub use self::reach::unreached;
 pub use self::rebuilt::rebuilt;
 pub use self::rule_shares::RuleShare;
+pub use self::scheduled_removals::scheduled_removals;
 pub use self::switches::restore_off_variant;
 pub use self::value_schemas::unchecked_formats;
 pub use self::{approvals::is_kill_switch, displacement::merge_edit, forecast::expected_at};
@@ -358,6 +361,10 @@ impl DraftBatch {
             pending: None,
             is_rollback: false,
         };
+        let is_action = |write: &RequestedWrite| matches!(write.operation, Operation::Pending(_));
+        if request.changes().any(is_action) {
+            return combined::decide(self, request, authority);
+        }
         self.decide_writes(request, authority)
     }
 
@@ -481,7 +488,7 @@ impl DraftBatch {
         };
         let value = match &asked.operation {
             Operation::Pending(_) => {
-                let message = "an action on a pending change must be the only write";
+                let message = "a pending change cannot act on another";
                 let faults = vec![Fault::new("", message)];
                 return Err(Refusal::Invalid { write: at, faults });
             }

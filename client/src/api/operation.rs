@@ -65,12 +65,6 @@ impl<O: Operation> DryRun<O> {
         self.0.set("live", Some(true));
         self
     }
-
-    /// Has the live review count new rules that wait for `$now` as if their time had come.
-    pub fn future(mut self, future: bool) -> Self {
-        self.0.set("future", future.then_some(true));
-        self
-    }
 }
 
 impl<O: Operation> Operation for DryRun<O> {
@@ -95,7 +89,7 @@ impl<O> AsMut<Request> for DryRun<O> {
 /// With [`at`](Self::at) or [`Approval::Request`], the node stores a pending change and applies nothing yet; see
 /// [`Response::pending`](crate::admin::Response::pending).
 pub trait WriteOperation: Operation {
-    /// Makes the write fail unless it does what the live review with this fingerprint showed.
+    /// Makes the write fail if anything has changed that the review with this fingerprint has read.
     #[must_use]
     fn reviewed<'a>(mut self, fingerprint: impl Into<Option<&'a str>>) -> Self {
         self.as_mut().set("reviewed", fingerprint.into());

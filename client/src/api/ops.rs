@@ -231,7 +231,7 @@ operations! {
         new(pending: &str) -> PendingReview;
     /// Starts or continues the live review of a pending change.
     ReviewPendingLive "reviewPendingLive": Read Get "/v1/pending-changes/{pending}/live"
-        new(pending: &str) -> LiveReview { future: bool };
+        new(pending: &str) -> LiveReview;
     /// Shows what the guards of a rollout see now.
     ReadGuards "readGuards": Read Get "/v1/pending-changes/{pending}/guards"
         new(pending: &str) -> GuardStatuses;

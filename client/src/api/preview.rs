@@ -179,7 +179,7 @@ api_types! {
         force?: bool,
     }
 
-    /// A period whose changes to policies and segments are reversed. Kill switches stay.
+    /// A period whose changes to policies, segments and values are reversed, and whose new rollouts are cancelled. Kill switches stay.
     #[serde(deny_unknown_fields)]
     struct UndoSinceEdit {
         /// The environment.
@@ -190,7 +190,7 @@ api_types! {
         version?: u64,
         /// Only the flags and segments of this project.
         project?: String,
-        /// Also reverses the value edits and archiving of flags that no other environment serves, and the rollouts that began in the period.
+        /// Has no effect.
         all?: bool,
         /// Where the history is no longer retained, undoes the rest instead of failing.
         partial?: bool,
@@ -202,8 +202,12 @@ api_types! {
         changes: Vec<Value>,
         /// The `base` to post it with, so that it may end the kill switches that it names, and no later one.
         base?: u64,
-        /// Of `undo_since`: the keys of the rollouts to cancel before the change set is posted.
-        cancels?: Vec<String>,
+        /// Identifies the writes and what this review has read. A write with `reviewed` set to it fails if either differs.
+        fingerprint?: String,
+        /// The version of the newest kill switch on a flag that it writes.
+        newest_kill_switch?: u64,
+        /// True if it only disables, cancels, pauses or revokes. It is then never gated, and has no fingerprint.
+        only_stops?: bool,
         /// Of `undo_since`: the CLI commands for the changes that it leaves alone. The warnings say why it does.
         remaining?: Vec<String>,
         /// Of `undo_since` with `partial`: true if it leaves out changes that are no longer retained.
@@ -224,8 +228,6 @@ api_types! {
         warnings: Vec<Warning> as "Vec<schema::Warning>",
         /// The affected environments that are protected.
         protected: Vec<String>,
-        /// In a dry run: whether one of them has the setting `always_confirm`.
-        always_confirm?: bool,
         /// With `subjects`: their results in the first 20 affected flags, including dependents.
         effects: Vec<FlagEffect>,
         /// The number of affected flags.

@@ -102,6 +102,8 @@ api_types! {
         current: Option<super::Object>,
         /// The conflicting object.
         object: super::ObjectName,
+        /// With the code `review-outdated`: who has changed what since the review, from the newest. At most three.
+        changes?: Vec<String>,
     }
 
     /// The object is still referenced.

@@ -11,11 +11,11 @@ api_types! {
     /// A write in a change set.
     struct Change {
         /// What to do with the object.
-        op: String [extend("enum" = ["put", "delete", "members"])],
+        op: String [extend("enum" = ["put", "delete", "members", "cancel", "spare"])],
         /// The object.
         #[serde(flatten)]
         object: ObjectName,
-        /// For `put`, the value. For `members` of a segment, `{"action": "add", "remove" or "exclude", "ids": […]}`.
+        /// For `put`, the value. For `members` of a segment, `{"action": "add", "remove" or "exclude", "ids": […]}`. For `spare` of a pending change, what the preview has.
         value?: Value as "Map<String, Value>",
         /// The version the object must have; 0 if it must not exist.
         expected_version?: Version as "schema::Version",

@@ -62,8 +62,6 @@ api_types! {
         description?: String,
         /// Warns users before a change. It does not restrict writes.
         protected?: bool,
-        /// If it is protected: whether the CLI also asks on a terminal before an enable, a put or a delete.
-        always_confirm?: bool,
         /// Whether it is a short-lived copy. It is not exported, and has no say in the definitions of flags.
         preview?: bool,
         /// Whether changes to what it serves need another person's approval.

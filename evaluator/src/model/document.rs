@@ -313,6 +313,11 @@ impl Flag {
         }
     }
 
+    /// Whether a variant is the off variant or the [`Flag::control_variant`].
+    pub fn is_off(&self, variant: &str) -> bool {
+        variant == self.off_variant || variant == self.control_variant()
+    }
+
     /// The variant besides the off variant and [`Flag::control_variant`], if there is exactly one.
     pub fn treatment_variant(&self) -> Option<&str> {
         let known = [self.off_variant.as_str(), self.control_variant()];

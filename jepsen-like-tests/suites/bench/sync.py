@@ -60,5 +60,5 @@ if __name__ == "__main__":
     parser.add_argument("--flags", type=int, default=10_000)
     parser.add_argument("--ids", type=int, default=700_000, help="ids in the segment")
     settings = parser.parse_args()
-    measure(settings.flags, settings.ids, "apply -f files --yes --keep --atomic")
+    measure(settings.flags, settings.ids, "apply -f files --yes --keep")
     measure(settings.flags, settings.ids, "sync -f files --yes")

@@ -54,7 +54,7 @@ class AgingCluster:
         path = self.folder / "flags/environments/production/policies/filed.json"
         edited = json.loads(path.read_text()) | {"default": {"variant": variant}}
         path.write_text(json.dumps(edited))
-        self.cli("apply -f flags --yes --keep --atomic")
+        self.cli("apply -f flags --yes --keep")
         assert self.policy("filed")["default"] == {"variant": variant}
 
     def doctor(self):
@@ -103,7 +103,7 @@ def test_the_incident_guide_and_a_commit_work_in_the_third_year(folder):
         assert "- Default: serve 10%" in audit and "+ State: on" not in audit
         assert "pay" in cluster.cli("explain pay --subject ada --as-of 1h")
         cluster.cli("flag disable pay --reason INC-7")
-        cluster.cli("undo --since 1h --all --yes")
+        cluster.cli("undo --since 1h --yes")
         assert cluster.policy("pay") == before | {"enabled": False}
 
         cluster.commit("off")

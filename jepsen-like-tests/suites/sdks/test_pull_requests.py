@@ -1,4 +1,4 @@
-"""Twenty model-labelled pull requests against `--max-moved 5% --evidence`, with readers of unequal traffic."""
+"""Twenty model-labelled pull requests against `--max-moved 5%`, with readers of unequal traffic."""
 
 import contextlib
 import json
@@ -145,7 +145,7 @@ def check(cluster, folder, flag, limit="5%"):
         path.parent.mkdir(exist_ok=True)
         old = json.loads(path.read_text()) if path.exists() else {}
         path.write_text(json.dumps(old | fields))
-    line = f"apply --dry-run --markdown --max-moved {limit} --evidence --live 30s"
+    line = f"apply --dry-run --markdown --max-moved {limit} --live 30s"
     done = cluster.run(f"{line} --ignore-env staging -f", branch, codes=(0, 1, 7))
     return done.returncode, done.stdout
 

@@ -17,6 +17,7 @@ use pennon_evaluator::{Code, Version};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use crate::output::review::Review;
 use crate::output::terminal::{brief, shown};
 
 /// How a command ended, as a number that scripts look at.
@@ -56,8 +57,10 @@ pub struct Failure {
     problem: Option<Box<Map<String, Value>>>,
     /// Everything is said already.
     silent: bool,
-    /// The command ends early and successfully: its write is deferred, or nobody reads its output (`pennon … | head`).
-    is_finished: bool,
+    /// Nobody reads the output any more (`pennon … | head`), which is no error.
+    is_unread: bool,
+    /// Of the write that failed.
+    review: Option<Box<Review>>,
 }
 
 impl Failure {
@@ -70,7 +73,8 @@ impl Failure {
             hints: Vec::new(),
             problem: None,
             silent: false,
-            is_finished: false,
+            is_unread: false,
+            review: None,
         }
     }
 
@@ -98,16 +102,30 @@ impl Failure {
         }
     }
 
-    /// Ends the command with exit code 0.
-    pub(crate) fn finished() -> Failure {
-        Failure {
-            is_finished: true,
-            ..Failure::silent(Exit::Failure)
-        }
+    /// Adds the review of the write that failed.
+    #[must_use]
+    pub(crate) fn with_review(self, review: Review) -> Failure {
+        let review = Some(Box::new(review));
+        Failure { review, ..self }
     }
 
-    pub(crate) fn is_finished(&self) -> bool {
-        self.is_finished
+    pub(crate) fn review(&self) -> Option<&Review> {
+        self.review.as_deref()
+    }
+
+    /// The same failure, which no other attempt would avoid.
+    #[must_use]
+    pub(crate) fn for_good(mut self) -> Failure {
+        self.cause.take_if(|code| *code == Code::VersionConflict);
+        self
+    }
+
+    /// What `-o json` prints.
+    pub(crate) fn document(&self) -> Value {
+        match &self.review {
+            Some(review) => review.added_to(self.problem()),
+            None => self.problem(),
+        }
     }
 
     /// Adds a line about what to do.
@@ -171,7 +189,7 @@ impl Failure {
 
     /// Returns the exit code for the shell.
     pub fn code(&self) -> u8 {
-        if self.is_finished { 0 } else { self.exit as u8 }
+        if self.is_unread { 0 } else { self.exit as u8 }
     }
 
     /// Says whether there is nothing left to say.
@@ -430,7 +448,10 @@ impl From<Error> for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {
-            io::ErrorKind::BrokenPipe => Failure::finished(),
+            io::ErrorKind::BrokenPipe => Failure {
+                is_unread: true,
+                ..Failure::silent(Exit::Failure)
+            },
             _ => Failure::other(format!("cannot write the output: {error}")),
         }
     }

@@ -8,6 +8,7 @@
 #[macro_use(build)]
 extern crate pennon_evaluator;
 
+pub mod basis;
 pub mod bookkeeping;
 pub mod caller;
 pub mod cleanup;
@@ -41,7 +42,7 @@ pub mod search;
 pub mod secrets;
 mod served;
 mod shell;
-mod splits;
+pub mod splits;
 pub mod stored;
 mod subjects;
 pub mod table;

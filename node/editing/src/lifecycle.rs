@@ -15,9 +15,10 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, Ramp, RemovedRule, require};
 use serde_json::Value;
 
-use crate::edits::draft::expand_clauses;
+use crate::edits::conditions;
 use crate::managed::{self, Owner};
 use crate::present::words;
+use crate::splits;
 use crate::{lint, rollouts, stored};
 
 /// A flag's policy, being edited for one experiment.
@@ -117,12 +118,9 @@ impl<'a> Edit<'a> {
         let is_new = self.positions().is_empty();
         let others = self.other_experiments();
         if is_new {
-            let mut when = request.when.clone().unwrap_or_default();
-            let notes =
-                expand_clauses(&mut when).map_err(|why| Fault::new("/when", why.to_string()))?;
-            self.notes.extend(notes);
-            let when: Result<_, _> = when.iter().map(Clause::from_json).collect();
-            let when = when.map_err(|faults| Fault::new("/when", faults[0].message.clone()))?;
+            let when = request.when.clone().unwrap_or_default();
+            let when = conditions::read_new(when, &mut self.notes)
+                .map_err(|why| Fault::new("/when", why.to_string()))?;
             rollouts::release_all(self.view, &self.object, flag, &mut self.policy);
             self.insert(when, self.rollout(flag, request, &others)?)?;
             if is_placeholder {
@@ -258,10 +256,7 @@ impl<'a> Edit<'a> {
         let salt = request.salt.clone();
         let mut rollout = Rollout::new(weights);
         rollout.bucketing.salt = salt.or_else(|| Some(format!("experiment={}", self.key)));
-        rollout
-            .bucketing
-            .bucket_by
-            .extend(request.bucket_by.clone());
+        rollout.bucketing.bucket_by = splits::for_new(&self.policy, request.bucket_by.as_deref());
         rollout.breakdowns = request.breakdowns.clone().unwrap_or_default();
         rollout.experiment = Some(experiment);
         Ok(rollout)

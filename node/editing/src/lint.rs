@@ -159,14 +159,11 @@ impl<'a> Write<'a> {
             previous.as_ref(),
             scope,
         ));
-        if policy.rollouts().next().is_some() {
+        // A first import changes no share: it is what the vendor serves.
+        let is_first_import = previous.is_none() && self.value.contains(IMPORTED);
+        if policy.rollouts().next().is_some() && !is_first_import {
             let flag = Flag::parse_stored(scope.0.text(&self.object.sibling(Kind::Flag))?).ok()?;
-            found.extend(served::off_variant_split(
-                self.object,
-                flag,
-                previous.as_ref(),
-                &policy,
-            ));
+            found.extend(served::off_variant_split(flag, previous.as_ref(), &policy));
             found.extend(
                 previous
                     .as_ref()

@@ -15,7 +15,7 @@ use pennon_raft_store::command::{CompiledChange, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use xxhash_rust::xxh3::{Xxh3, xxh3_64};
+use xxhash_rust::xxh3::Xxh3;
 
 use self::launches::Launch;
 use crate::caller::Caller;
@@ -159,12 +159,6 @@ pub struct LivePlan {
     pub description: String,
 }
 
-/// Identifies a change and its inputs in all environments.
-pub fn fingerprint(plans: &[LivePlan]) -> String {
-    let ids = String::from_iter(plans.iter().map(|plan| &*plan.change_id));
-    format!("{:016x}", xxh3_64(ids.as_bytes()))
-}
-
 /// A change that the planner has accepted.
 #[derive(Clone, Copy)]
 pub(crate) struct PlannedChange<'a> {
@@ -175,15 +169,14 @@ pub(crate) struct PlannedChange<'a> {
     pub(crate) now_ms: u64,
     /// Whether it is a pending change, of which approvers can know.
     pub(crate) is_stored: bool,
-    /// Whether new rules that wait for `$now` count as if their time had come, as a scheduled change does.
-    pub(crate) counts_future: bool,
 }
 
 impl PlannedChange<'_> {
     pub(crate) fn plans(&self, compiled: Vec<CompiledChange>) -> Vec<LivePlan> {
         let launches = launches::find([self.before, self.after], &compiled, self.now_ms);
         let mut plans = self.plans_of(compiled.clone());
-        if self.counts_future && !launches.is_empty() {
+        // New rules that wait for `$now` count as if their time had come, as a scheduled change does.
+        if !launches.is_empty() {
             let started = launches
                 .iter()
                 .map(|(object, launch)| (object.clone(), launch.started.clone()));

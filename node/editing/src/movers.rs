@@ -14,6 +14,7 @@ mod lists;
 pub(crate) mod readers;
 mod rows;
 mod search;
+mod shares;
 mod unreached;
 mod versions;
 

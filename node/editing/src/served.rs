@@ -43,7 +43,6 @@ pub(crate) fn spreads(before: Option<&Policy>, after: &Policy, variant: &str) ->
 
 /// Warns if a split raises the share of the off variant.
 pub(crate) fn off_variant_split(
-    object: &ObjectId,
     flag: Flag,
     before: Option<&Policy>,
     after: &Policy,
@@ -58,48 +57,8 @@ pub(crate) fn off_variant_split(
     let mut splits = raised(before, after, off)
         .into_iter()
         .filter(|serve| serve.rollout().is_some());
-    let serve = splits.find(|serve| before.is_some() || is_small(serve))?;
-    let mut warning = off_variant_raised(&flag, off)?;
-    warning
-        .message
-        .extend(before.and_then(|before| keeping_live(object, [before, after], serve, off)));
-    Some(warning)
-}
-
-/// The command that gives the new share of the off variant to the live variant that the edit did not name.
-fn keeping_live(
-    object: &ObjectId,
-    [before, after]: [&Policy; 2],
-    serve: &Serve,
-    off: &str,
-) -> Option<String> {
-    let at = after
-        .rules
-        .iter()
-        .position(|rule| std::ptr::eq(&rule.serve, serve));
-    let same = at.and_then(|at| {
-        before
-            .rules
-            .iter()
-            .find(|old| old.when == after.rules[at].when)
-    });
-    let earlier = same.map_or(&before.default, |rule| &rule.serve);
-    let is_new_rule = at.is_some() && same.is_none();
-    let unnamed = earlier.percentages().into_iter().filter(|(name, was)| {
-        let unchanged = if is_new_rule { 0.0 } else { *was };
-        *name != off && (share(serve, name) - unchanged).abs() < 1e-6
-    });
-    let (live, _) = unnamed.max_by(|a, b| a.1.total_cmp(&b.1))?;
-    let percent = share(serve, live) + share(serve, off) - share(earlier, off);
-    let argument = format!("{live}={}", words::rounded(percent));
-    Some(format!(
-        ". To keep {} for those subjects, then run: pennon flag rollout {} --env {}{} {}",
-        words::name(live),
-        object.key(),
-        object.environment()?,
-        at.map_or(String::new(), |at| format!(" --rule {}", at + 1)),
-        crate::shell::argument(&argument),
-    ))
+    splits.find(|serve| before.is_some() || is_small(serve))?;
+    off_variant_raised(&flag, off)
 }
 
 /// Warns if `variant`, whose share rises, is the off variant.

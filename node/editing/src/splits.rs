@@ -1,11 +1,13 @@
-//! The attribute that a flag splits by. A new split of another one divides organizations, and takes the variant from some.
+//! The attribute that a flag splits by. A new split takes it, because another one would divide organizations.
 
 use pennon_evaluator::document::{Policy, Rule, Serve};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, SUBJECT_KEY};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::Ramp;
 
-use crate::shell;
+use crate::stored;
 
 /// The rules outside experiments, and then the default as a rule for everyone.
 pub(crate) fn plain_rules(policy: &Policy) -> Vec<Rule> {
@@ -36,20 +38,30 @@ pub(crate) fn shared_attribute(policy: &Policy) -> Option<Vec<String>> {
     (is_shared && first.attribute() != SUBJECT_KEY).then(|| first.bucket_by.clone())
 }
 
-/// The warning about a new split of subject keys in this policy, if the flag splits by an attribute.
-pub(crate) fn of_new_key_split(before: &Policy) -> Option<Warning> {
-    let attribute = shared_attribute(before)?.swap_remove(0);
-    let attribute = shell::argument(&attribute);
-    Some(Code::OtherAttribute.warning(format!(
-        "this splits by subject key, but the flag splits by {attribute}, so subjects with the same \
-         {attribute} get different variants, and some lose theirs. To prevent that, add \
-         --bucket-by {attribute}, or bucket_by in a file"
-    )))
+/// The `bucket_by` of a new split: the attribute that was asked for, or else the one that the flag splits by.
+pub(crate) fn for_new(policy: &Policy, asked: Option<&str>) -> Vec<String> {
+    match asked {
+        None => shared_attribute(policy).unwrap_or_default(),
+        Some(SUBJECT_KEY) => Vec::new(),
+        Some(attribute) => vec![attribute.into()],
+    }
 }
 
-/// The same for the first split of subject keys that a write adds.
+/// Gives a new rollout the attribute that its flag splits by, unless it names one.
+pub fn complete_rollout(view: &Machine, policy: &ObjectId, ramp: &mut Ramp) {
+    let shared = stored::document(view, policy).and_then(|policy| shared_attribute(&policy));
+    if ramp.bucket_by.is_none() {
+        ramp.bucket_by = shared.and_then(|names| names.into_iter().next());
+    }
+}
+
+/// Warns of the first split of subject keys that a whole policy adds, if the flag splits by an attribute.
 pub(crate) fn of_write(before: &Policy, after: &Policy) -> Option<Warning> {
-    let mut warning = of_new_key_split(before)?;
+    let attribute = shared_attribute(before)?.swap_remove(0);
+    let mut warning = Code::OtherAttribute.warning(format!(
+        "this splits by subject key, but the flag splits by {attribute}, so subjects with the same \
+         {attribute} get different variants, and some lose theirs. To prevent that, set bucket_by"
+    ));
     // Whoever changes the attribute of an existing split has chosen to.
     let was_split = |place: Option<usize>| match place {
         None => before.default.rollout().is_some(),

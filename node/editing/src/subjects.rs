@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_evaluator::document::Segment;
 use pennon_evaluator::{MemberAction, MemberEdit, Target};
-use pennon_raft_store::command::Kind;
-use serde_json::Value;
 
 /// The subjects whose individual target differs, each with its new variant if it has one.
 pub(crate) fn retargeted<'a>(
@@ -52,24 +50,4 @@ pub(crate) fn member_edits(before: &Segment, after: &Segment) -> Vec<MemberEdit>
         MemberEdit { action, ids }
     });
     Vec::from_iter(edits.into_iter().filter(|edit| !edit.ids.is_empty()))
-}
-
-/// The keys of either kind of object. An absent object, which is null and so does not parse, lists nobody.
-pub(crate) fn changed(kind: Kind, values: [&Value; 2]) -> BTreeSet<String> {
-    match kind {
-        Kind::Policy => {
-            let [old, new] =
-                values.map(|value| Policy::from_json(value).map_or(Vec::new(), |one| one.targets));
-            retargeted(&old, &new)
-                .into_keys()
-                .map(String::from)
-                .collect()
-        }
-        Kind::Segment => {
-            let [old, new] = values.map(|value| Segment::from_json(value).unwrap_or_default());
-            let edits = member_edits(&old, &new).into_iter();
-            edits.flat_map(|edit| edit.ids).collect()
-        }
-        _ => BTreeSet::new(),
-    }
 }

@@ -1,7 +1,6 @@
 //! The warnings of a change set. Drafts, dry runs, responses to writes and pending changes all get them here.
 
 pub mod consequences;
-mod schedules;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +12,7 @@ use pennon_evaluator::{Code, EnvironmentKey, FlagKey, MemberAction, SegmentKey, 
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Lift, Lifted, Operation, RequestedWrite, lifted};
-use pennon_raft_store::values::{ExperimentConfig, KillSwitch, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, KillSwitch, PendingAction, StoredValue};
 
 use crate::caller::Caller;
 use crate::lint::{self, Objects};
@@ -104,7 +103,6 @@ impl ChangeSet<'_> {
         if let Some(after) = after
             && !self.is_restore
         {
-            found.extend(writes.iter().flat_map(|one| self.later_edits(one, after)));
             let retired = lint::retired(before, writes).into_iter();
             found.extend(retired.flat_map(|(id, old)| lint::left_running(after, &id, &old.value)));
         }
@@ -397,7 +395,9 @@ impl ChangeSet<'_> {
         } = *self;
         let is_implied = |object: &&ObjectId| {
             matches!(object.kind(), Kind::Pending | Kind::Experiment)
-                && writes.iter().all(|write| write.object != **object)
+                && writes
+                    .iter()
+                    .all(|write| write.object != **object || spares(write))
         };
         let implied = Vec::from_iter(outcome.written.iter().filter(is_implied));
         let view = outcome.after.unwrap_or(before);
@@ -418,6 +418,11 @@ impl ChangeSet<'_> {
         }
         found
     }
+}
+
+/// Whether a write only takes subjects out of a schedule. That is part of an edit, and so one of its consequences.
+pub(crate) fn spares(write: &RequestedWrite) -> bool {
+    matches!(&write.operation, Operation::Pending(action) if matches!(**action, PendingAction::Spare(_)))
 }
 
 /// A view with new values.

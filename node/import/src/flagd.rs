@@ -301,16 +301,8 @@ impl Translator<'_> {
         if self.sdks.contains(&Sdk::FlagdV1) {
             shares.extend(shares.clone().into_iter().rev());
         }
-        if !self
-            .sdks
-            .iter()
-            .any(|sdk| matches!(sdk, Sdk::FlagdV1 | Sdk::FlagdV2 | Sdk::FlagdV3))
-        {
-            self.out.notes.insert(
-                "buckets as flagd 0.15 does; other generations assign differently, so check --sdk"
-                    .into(),
-            );
-        }
+        let is_named = |generation| self.sdks.contains(generation);
+        self.out.lacks_generation = !Sdk::FLAGD_GENERATIONS.iter().any(is_named);
         let total = shares
             .iter()
             .fold(0, |sum: u64, share| sum.saturating_add(share.1));

@@ -60,10 +60,13 @@ pub enum Vendor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Sdk {
     /// flagd before 0.15
+    #[value(name = "flagd-before-0.15", alias = "flagd-v1")]
     FlagdV1,
-    /// flagd from 0.15 (the default); with node, its JavaScript core 4
+    /// flagd 0.15 to 0.18; with node, its JavaScript core 4
+    #[value(name = "flagd-0.15-0.18", alias = "flagd-v2")]
     FlagdV2,
-    /// flagd with CBOR bucketing, such as its Python core 2
+    /// flagd 0.19, which hashes CBOR; with python, its Python core 2
+    #[value(name = "flagd-0.19", alias = "flagd-v3")]
     FlagdV3,
     /// Unleash SDKs from before October 2023, whose variants use another seed
     UnleashLegacy,
@@ -71,6 +74,11 @@ pub enum Sdk {
     Python,
     /// Node SDKs, which hash non-ASCII keys differently
     Node,
+}
+
+impl Sdk {
+    /// Each puts the subjects of a `fractional` into other variants.
+    pub const FLAGD_GENERATIONS: [Self; 3] = [Self::FlagdV1, Self::FlagdV2, Self::FlagdV3];
 }
 
 /// A flag or segment.
@@ -88,6 +96,8 @@ pub struct Translated {
     pub approximations: BTreeSet<String>,
     /// What the application must do for it to be exact.
     pub notes: BTreeSet<String>,
+    /// Whether its subjects depend on a generation of flagd that was not named.
+    pub lacks_generation: bool,
 }
 
 /// By key: the object, or why it is refused.
@@ -378,6 +388,7 @@ impl Translated {
             policy: Policy::serving(CALLER_DEFAULT, enabled),
             segment: Segment::default(),
             is_complete: false,
+            lacks_generation: false,
             memory: 0,
             approximations: BTreeSet::new(),
             notes: BTreeSet::new(),

@@ -52,12 +52,12 @@ fn a_flag_is_targeted_before_it_is_enabled_and_one_change_is_undone() {
     assert_eq!(served(), "off");
     node.run("flag rollout f -e a on=10")
         .exits(0)
-        .prints("Goes from 0% to 10% of users, apart from targeted ones. Nobody loses it.");
+        .prints("The default goes from 0% to 10%; 2 rules come first. Nobody loses it.");
     node.run(&format!("undo {bad}")).exits(0);
     assert_eq!(served(), "on");
     node.run("flag rollout f -e a on=90 --dry-run")
         .exits(0)
-        .prints("Goes from 10% to 90% of users");
+        .prints("The default goes from 10% to 90%; 1 rule comes first.");
     node.run("rule list f -e a").prints("10% true / 90% false");
     for (line, expected) in [
         ("target f u --serve off", "off"),

@@ -405,11 +405,11 @@ fn pruning_keeps_what_a_kept_policy_uses() {
         std::fs::remove_file(here.path(name)).unwrap();
     }
     here.run("apply --yes --prune --keep")
-        .exits(0)
+        .exits(4)
         .prints("not applied flag second: used by policy second in prod")
         .prints("not applied segment staff in prod: used by policy second in prod");
     here.node.run("flag get second").exits(0);
-    here.node.run("flag get unused").exits(3);
+    here.node.run("flag get unused").exits(0);
 }
 
 #[test]

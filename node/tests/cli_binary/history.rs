@@ -248,8 +248,7 @@ fn a_change_between_look_and_revert_is_a_conflict() {
     let answers = vec![
         ("200 OK", object(3)),
         ("200 OK", object(7)),
-        // The review, and then the write.
-        ("412 Precondition Failed", lost.clone()),
+        // The review fails as the write would.
         ("412 Precondition Failed", lost),
     ];
     let node = std::thread::spawn(move || scripted(listener, answers));
@@ -262,7 +261,7 @@ fn a_change_between_look_and_revert_is_a_conflict() {
         "{asked:?}"
     );
     assert!(
-        asked[3].starts_with("put ") && asked[3].contains("if-match: \"7\""),
+        asked[2].starts_with("put ") && asked[2].contains("if-match: \"7\""),
         "{asked:?}"
     );
 }

@@ -43,11 +43,11 @@ fn an_import_is_repeatable_and_keeps_a_kill_switch() {
     let node = node();
     let run = |default| import(&node, "--from flagd --yes", &flagd(default));
     run("a")
-        .exits(0)
+        .exits(7)
         .prints("1 exact, 0 approximated, 1 refused");
     assert_eq!(value(&node), 1);
-    run("a").exits(0).prints("nothing to change");
-    run("b").exits(0);
+    run("a").exits(7).prints("nothing to change");
+    run("b").exits(7);
     assert_eq!(value(&node), 2);
     node.run("flag disable f -e prod").exits(0);
     run("b").exits(4).complains("--force");
@@ -88,7 +88,7 @@ fn written_files_apply_and_keep_the_environment() {
         &format!("--from flagd --out {}", dir.path().display()),
         &flagd("b"),
     )
-    .exits(0);
+    .exits(7);
     node.run(&format!("apply --yes -f {}", dir.path().display()))
         .exits(0);
     assert_eq!(value(&node), 2);

@@ -85,15 +85,39 @@ fn force_leaves_a_running_experiment_alone() {
 }
 
 #[test]
-fn forgetting_the_sdk_moves_nobody() {
+fn a_split_of_flagd_needs_its_generation_once() {
+    let mut file = flagd("ENABLED", "x");
+    file["flags"]["f"]["targeting"] = json!({"fractional": [["a", 50], ["b", 50]]});
+    for generation in [
+        "flagd-before-0.15",
+        "flagd-0.15-0.18",
+        "flagd-0.19",
+        "flagd-v3",
+    ] {
+        let node = node();
+        import(&node, "--from flagd -e prod", &file)
+            .exits(2)
+            .complains("--sdk must name your version of flagd");
+        import(
+            &node,
+            &format!("--from flagd -e prod --sdk {generation}"),
+            &file,
+        )
+        .exits(0);
+        let before = policy(&node, "prod");
+        import(&node, "--from flagd -e prod --force", &file).exits(0);
+        assert_eq!(policy(&node, "prod"), before, "{generation}");
+    }
+}
+
+#[test]
+fn another_generation_of_flagd_moves_nobody() {
     let (node, mut file) = (node(), flagd("ENABLED", "x"));
     file["flags"]["f"]["targeting"] = json!({"fractional": [["a", 50], ["b", 50]]});
-    import(&node, "--from flagd -e prod --sdk flagd-v3", &file).exits(0);
+    import(&node, "--from flagd -e prod --sdk flagd-0.19", &file).exits(0);
     let before = policy(&node, "prod");
-    import(&node, "--from flagd -e prod", &file).exits(4);
+    import(&node, "--from flagd -e prod --sdk flagd-v2", &file).exits(4);
     assert_eq!(policy(&node, "prod"), before);
-    import(&node, "--from flagd -e prod --force", &file).exits(0);
-    assert_ne!(policy(&node, "prod")["default"], before["default"]);
 }
 
 #[test]

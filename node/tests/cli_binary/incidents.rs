@@ -120,7 +120,7 @@ fn a_disable_of_a_flag_that_is_off_holds_back_its_file() {
         .prints("INC-1");
     assert_eq!(
         (site.is_on("f"), &site.policy("f")["rules"]),
-        (false, &json!([rule("DE")]))
+        (false, &Value::Null)
     );
     for line in ["flag list -e prod", "explain f -e prod --subject u"] {
         site.run(line).exits(0).prints("INC-1");
@@ -156,8 +156,7 @@ fn a_commit_lands_beside_a_manual_rule_and_drift_fails_nothing() {
 
     site.run("flag rollout f -e prod on=10").exits(0);
     site.commit(POLICY, "default", json!({"variant": "off"}));
-    site.apply("--keep").exits(0).prints("not applied");
-    site.apply("--keep --strict").exits(4);
+    site.apply("--keep").exits(4).prints("not applied");
 }
 
 #[test]
@@ -170,7 +169,7 @@ fn under_approval_off_arrives_at_once_and_a_request_follows_its_files() {
     let apply = || site.apply("--keep --strict --request-approval").exits(0);
     site.commit(POLICY, "enabled", json!(false));
     site.commit(POLICY, "rules", json!([rule("DE")]));
-    apply().complains("waits for approval: policy f in prod");
+    apply().complains("still to apply: policy f in prod");
     assert!(!site.is_on("f") && site.policy("f")["rules"].is_null());
     let first = site.pending();
     apply();
@@ -193,7 +192,7 @@ fn an_emptied_folder_is_pruned_only_if_the_repository_owns_it() {
     std::fs::remove_dir_all(segments).unwrap();
     let said = site
         .apply("--prune")
-        .exits(0)
+        .exits(4)
         .prints("its objects stay: s.");
     assert!(!said.out.contains("no differences"), "{said:?}");
     site.run("segment get s -e prod").exits(0);
@@ -293,8 +292,8 @@ fn an_environment_is_read_and_undone_at_an_earlier_time() {
         .prints("old");
     site.run(&format!("undo --since {before} -e prod --yes"))
         .exits(0)
-        .complains("INC-4")
-        .complains("flag s");
+        .complains("INC-4");
+    site.run("eval s -e prod -s u").prints("old");
     assert_eq!(
         (&site.policy("f")["default"], site.is_on("g")),
         (&json!({"variant": "on"}), false)

@@ -97,48 +97,43 @@ fn is_on(node: &Single) -> bool {
 }
 
 #[test]
-fn an_atomic_commit_writes_nothing_before_its_gate_or_approval() {
+fn a_swap_writes_nothing_before_its_gate_or_approval() {
     let node = Single::with_flag();
-    let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
-    let apply = |options| {
-        node.run(&format!(
-            "apply -f {} --yes --keep --atomic {options}",
-            directory.path().display()
-        ))
-    };
+    let launch = ("web%2Fnew%3Aui", "/default/variant", r#""on""#);
+    let directory = commit(&node, &[DISABLE, launch]);
+    let files = directory.path().display();
+    let apply = |options| node.run(&format!("apply -f {files} --yes {options}"));
     let waiting = "These disables wait for the rest: policy g in prod";
-    apply("--max-moved 5% --evidence --live 1s")
+    apply("--max-moved 5% --live 1s")
         .exits(7)
-        .complains("h in prod: 100% of subjects move whatever")
+        .complains("100% of the subjects outside its rules move")
         .complains(waiting);
     apply("--request-approval").exits(0).complains(waiting);
     assert!(is_on(&node));
-    apply("--max-moved 100% --evidence --live 1s")
+    // These options were once needed for that, and are still accepted.
+    apply("--max-moved 100% --live 1s --evidence --include-future --strict --atomic")
         .exits(0)
-        .complains("h in prod, live for")
         .complains("s: no reads (");
     assert!(!is_on(&node));
 }
 
 #[test]
-fn an_atomic_commit_with_a_conflict_writes_nothing() {
+fn a_commit_with_a_conflict_writes_only_its_disables() {
     let node = Single::with_flag();
     let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
     node.run("flag rollout h on=50 -e prod").exits(0);
-    node.run(&format!(
-        "apply -f {} --yes --keep --atomic",
-        directory.path().display()
-    ))
-    .exits(4)
-    .complains("These disables wait");
-    assert!(is_on(&node));
+    let files = directory.path().display();
+    node.run(&format!("apply -f {files} --yes --keep"))
+        .exits(4)
+        .complains("nothing else was applied");
+    assert!(!is_on(&node));
 }
 
 #[test]
 fn an_atomic_commit_that_only_disables_waits_for_nothing() {
     let node = Single::with_flag();
     let directory = commit(&node, &[DISABLE]);
-    let options = "--yes --atomic --request-approval --max-moved 0% --evidence";
+    let options = "--yes --request-approval --max-moved 0%";
     node.run(&format!(
         "apply -f {} {options}",
         directory.path().display()
@@ -155,7 +150,7 @@ fn a_pull_request_gets_the_review_and_the_verdict_as_markdown() {
     let row = "### `h in prod`\n\n`Goes from 100% to 0% of users. Some users lose it.`";
     run("diff --markdown").exits(7).prints(row);
     run("apply --dry-run --markdown").exits(0).prints(row);
-    run("apply --dry-run --markdown --max-moved 5% --evidence --live 1s")
+    run("apply --dry-run --markdown --max-moved 5% --live 1s")
         .exits(7)
         .prints(row)
         .prints("does not pass --max-moved");
@@ -164,7 +159,7 @@ fn a_pull_request_gets_the_review_and_the_verdict_as_markdown() {
         "loss"
     );
     run("apply --yes --markdown").exits(2);
-    run("apply --dry-run --max-moved 5% --evidence --ignore-env prod").exits(0);
+    run("apply --dry-run --max-moved 5% --ignore-env prod").exits(0);
     std::fs::write(directory.path().join("flags/g.json"), "{").unwrap();
     run("diff --markdown").exits(2).prints("g.json");
     assert!(is_on(&node));
@@ -183,9 +178,9 @@ fn an_apply_turns_flags_off_before_its_gate() {
     assert_eq!(dry["live"]["environments"][0]["flags"][0]["flag"], "h");
     node.run(&format!("apply -f {files} --yes --max-moved 5% --live 1s"))
         .exits(7)
-        .complains("error: the commit is only partly applied. It turned off")
+        .complains("error: the commit is only partly applied. Its disables are")
         .complains("to undo that: pennon undo")
-        .complains("h in prod: it is unknown");
+        .complains("h in prod: 100% of subjects move");
     let policy = |flag| {
         node.run(&format!("policy get {flag} -e prod -o json"))
             .json()["value"]
@@ -235,7 +230,7 @@ fn a_request_is_judged_and_does_not_pass_once_it_has_ended() {
         node.run(&format!("pending get {id} --max-moved 5%"))
             .exits(7)
     };
-    gate().complains("of its reads moved");
+    gate().complains("reads moved");
     node.run(&format!("pending cancel {id}")).exits(0);
     gate().complains("is cancelled");
 }
@@ -262,7 +257,7 @@ fn the_gate_of_an_editors_sync_judges_its_request() {
     std::fs::write(&path, text.replace("DE", "CH")).unwrap();
     let sync = |options| {
         node.run(&format!(
-            "sync -f {files} --token {editor} --request-approval --evidence --live 9s {options}"
+            "sync -f {files} --token {editor} --request-approval --live 9s {options}"
         ))
     };
     let open = || {

@@ -16,6 +16,7 @@
 mod backups;
 mod borrowed_rules;
 mod commands;
+mod confirmations;
 mod connections;
 mod deleted_policies;
 mod dev;

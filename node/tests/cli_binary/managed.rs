@@ -224,14 +224,14 @@ fn a_comparison_shows_every_difference_and_the_segments() {
 fn dates_and_versions_are_not_misread_in_silence() {
     let node = node();
     rule(&node, "-e a --serve on", "signup after 1893456000")
-        .exits(0)
-        .complains("time-unit");
+        .exits(1)
+        .complains("looks like seconds");
     rule(&node, "-e a --serve on", "app_version >= 2.10")
         .exits(1)
         .complains("semver_gte");
     rule(&node, "-e a --serve on", "app_version >= 2.9")
-        .exits(0)
-        .complains("version-as-number");
+        .exits(1)
+        .complains("use semver_gte");
 }
 
 #[test]

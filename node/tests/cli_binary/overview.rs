@@ -195,7 +195,7 @@ fn a_condition_can_be_typed_as_a_review_prints_it() {
 }
 
 #[test]
-fn an_edit_of_a_subject_names_the_schedule_that_will_edit_it_again() {
+fn an_edit_of_a_subject_takes_it_out_of_a_scheduled_removal() {
     let node = node();
     for [add, remove] in [
         [
@@ -210,12 +210,12 @@ fn an_edit_of_a_subject_names_the_schedule_that_will_edit_it_again() {
         };
         run(add, "acme");
         run(&format!("{remove} --at +9d"), "acme").prints("At 20");
-        assert!(!run(add, "other").err.contains("still scheduled"));
-        for line in [remove, add] {
-            run(line, "acme")
-                .complains("is still scheduled for 20")
-                .complains("then decides for acme");
-        }
+        assert!(!run(add, "other").err.contains("no longer removes"));
+        run(add, "acme").complains("is cancelled: it no longer removes acme");
+        assert_eq!(
+            node.run("pending list -o json").json()["items"],
+            serde_json::json!([])
+        );
     }
 }
 

@@ -1,4 +1,4 @@
-//! Single conditions, the rules of segments, and the question of `always_confirm`.
+//! Single conditions, the rules of segments, and the question of a protected environment.
 
 use std::fs::File;
 use std::io::Write;
@@ -194,15 +194,13 @@ fn answering(node: &Single, line: &str, answers: &str) -> bool {
 }
 
 #[test]
-fn a_protected_environment_asks_before_an_enable_or_a_delete_only_with_its_setting() {
+fn a_protected_environment_asks_before_an_enable_or_a_delete() {
     let node = node(&[
         "env edit a --protected true",
         "flag edit f --add-tag t",
         r#"app put shop --value {"tags":["t"]}"#,
     ]);
-    assert!(answering(&node, "flag enable f -e a", "n\n"));
-    node.run("env edit a --protected false").exits(0);
-    node.run("env edit a --always-confirm true").exits(0);
+    node.run("flag enable f -e a").exits(0);
     assert!(answering(&node, "flag disable f -e a", "n\n"));
     for line in [
         "flag enable f -e a",

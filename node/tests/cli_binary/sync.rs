@@ -16,7 +16,7 @@ use crate::support::{Said, Single, eventually};
 
 const POLICY: &str = "main/environments/prod/policies/a.json";
 const SYNC: &str = "sync -f DIR/main --yes";
-const APPLY: &str = "apply -f DIR/main --yes --keep --atomic";
+const APPLY: &str = "apply -f DIR/main --yes --keep";
 
 struct Pipeline {
     node: Single,
@@ -501,13 +501,13 @@ fn records_reach_no_audit_and_no_token_that_cannot_read_their_objects() {
 }
 
 #[test]
-fn apply_passes_a_folder_that_it_leaves_alone() {
+fn apply_fails_for_a_folder_that_it_leaves_alone() {
     let pipeline = Pipeline::new();
     pipeline.all(&["segment add first ada -e prod"]);
     pipeline.commit(POLICY, "rules", json!([rule("committed")]));
     pipeline
         .run(&format!("{APPLY} --prune"))
-        .exits(0)
+        .exits(4)
         .prints("its objects stay: first");
     assert_eq!(pipeline.rules(), ["committed"]);
 }
@@ -579,8 +579,7 @@ fn a_team_deletes_its_flag_through_the_gate_while_a_preview_has_it() {
         &format!("flag edit a --owner ada --token {team}"),
         &format!("export -f DIR/main --token {admin}"),
     ]);
-    let job =
-        format!("{SYNC} --project shop --prune --max-moved 5% --evidence --live 1s --token {team}");
+    let job = format!("{SYNC} --project shop --prune --max-moved 5% --live 1s --token {team}");
     pipeline.all(&[&job]);
     pipeline.remove("a");
     pipeline.all(&[&job]);

@@ -7,7 +7,7 @@ use pennon_client::admin::NewToken;
 use pennon_evaluator::TokenId;
 use serde_json::json;
 
-use crate::support::{Folder, Process, Said, Single, eventually, run};
+use crate::support::{Folder, Process, Said, Single, eventually, respond_with, run};
 
 /// Runs a command against a node with a token.
 pub(crate) fn with_token(node: &Single, token: &str, line: &str) -> Said {
@@ -35,10 +35,17 @@ fn a_token_is_printed_alone_and_closes_the_cluster() {
 /// The first one closes the cluster, also when nobody hears that it does.
 #[test]
 fn a_token_of_which_nobody_knows_whether_it_was_taken_is_printed() {
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", silent.local_addr().unwrap());
     let create = |more: &[&str]| {
-        let args = ["token", "create", "--kind", "admin", "--timeout", "300ms"];
+        // It answers the review, and never the write.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        respond_with(listener, |head, _| {
+            while !head.contains("dry_run=true") {
+                std::thread::park();
+            }
+            json!(pennon_client::api::Preview::default()).to_string()
+        });
+        let args = ["token", "create", "--kind", "admin", "--timeout", "2s"];
         run(&[&args[..], more].concat(), &[("PENNON_URL", &url)]).exits(9)
     };
     let made = create(&[]).complains("may have been created").out;

@@ -202,8 +202,9 @@ async fn the_review_of_a_rollout_survives_unrelated_writes() {
 async fn the_gate_passes_new_flags_and_disables_but_no_unknown_use() {
     let (_node, api) = furnished().await;
     api.upgraded().await;
+    let for_free = json!([when("plan", "in", "free")]);
     assert_eq!(
-        objections(&api, edit()).await,
+        objections(&api, for_free.clone()).await,
         "a in prod: it is unknown who reads it"
     );
     let mut disable = edit();
@@ -224,12 +225,12 @@ async fn the_gate_passes_new_flags_and_disables_but_no_unknown_use() {
         "gave 1 of the 2 reads needed",
         "has 100% of its reads moved; the maximum is 5%",
     ] {
-        api.post(&format!("{PROD}/evaluate/a"), json!({"subject_key": "ada"}))
-            .await
-            .ok();
-        assert_eq!(
-            objections(&api, edit()).await,
-            format!("a in prod: unnamed caller {expected}")
+        let subject = json!({"subject_key": "ada", "attributes": {"plan": "free"}});
+        api.post(&format!("{PROD}/evaluate/a"), subject).await.ok();
+        let said = objections(&api, for_free.clone()).await;
+        assert!(
+            said.ends_with(&format!("a in prod: unnamed caller {expected}")),
+            "{said}"
         );
     }
 }
@@ -332,8 +333,14 @@ async fn with_reads(api: &Api, query: &str, changes: &Value) -> LiveReview {
 
 const GATE: Gate<'_> = Gate {
     moved_percent_max: 5.0,
-    reads_min: 2,
+    reads_min: Some(2),
+    rare: &[],
     ignored: &[],
+};
+
+const DEFAULT_GATE: Gate<'_> = Gate {
+    reads_min: None,
+    ..GATE
 };
 
 #[tokio::test(start_paused = true)]
@@ -362,7 +369,12 @@ async fn a_flag_that_cannot_be_reviewed_does_not_excuse_the_others() {
             .ok();
         let changes = json!([obstacle, when("plan", "in", "free")]);
         let review = with_reads(&api, "", &changes).await;
-        let stops = Vec::from_iter(GATE.evidence(&review).into_iter().map(|one| one.text));
+        let stops = Vec::from_iter(
+            DEFAULT_GATE
+                .objections(&review)
+                .into_iter()
+                .map(|one| one.text),
+        );
         assert!(
             stops[0].starts_with("a in prod: unnamed caller has 100%"),
             "{stops:?}"
@@ -398,7 +410,7 @@ async fn the_fingerprint_covers_what_is_not_judged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_launch_by_the_clock_is_named_and_gated_on_request() {
+async fn a_launch_by_the_clock_is_named_and_gated() {
     let (_node, api) = furnished().await;
     api.upgraded().await;
     let mut launch = when("$now", "after", "2099-11-28T00:00:00Z");
@@ -408,13 +420,10 @@ async fn a_launch_by_the_clock_is_named_and_gated_on_request() {
         .unwrap()
         .push(free);
     let changes = json!([launch]);
-    let now = with_reads(&api, "", &changes).await;
-    let future = with_reads(&api, "&future=true", &changes).await;
-    for (review, stops) in [(&now, 0), (&future, 1)] {
-        let starts_at = review.environments[0].flags[0].starts_at.as_deref();
-        assert_eq!(starts_at, Some("2099-11-28T00:00:00Z"));
-        assert_eq!(GATE.evidence(review).len(), stops);
-    }
-    let reviewed = format!("/v1/changes?reviewed={}", future.fingerprint);
+    let review = with_reads(&api, "", &changes).await;
+    let starts_at = review.environments[0].flags[0].starts_at.as_deref();
+    assert_eq!(starts_at, Some("2099-11-28T00:00:00Z"));
+    assert_eq!(DEFAULT_GATE.objections(&review).len(), 1);
+    let reviewed = format!("/v1/changes?future=true&reviewed={}", review.fingerprint);
     api.post(&reviewed, changes).await.ok();
 }

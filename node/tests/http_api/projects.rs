@@ -245,7 +245,8 @@ async fn a_promotion_moves_no_segment_between_projects() {
     replace(&editor, &policy("cart"), targeting("buyers"))
         .await
         .ok();
-    let promote = json!({"promote": {"flag": "cart", "from": "prod", "to": "test"}});
+    let promote = json!({"flag": "cart", "from": "prod", "to": "test", "segments": "overwrite"});
+    let promote = json!({"promote": promote});
     let preview = editor.post(PREVIEW, promote.clone()).await.ok();
     assert_eq!(preview.json["changes"][1]["value"]["project"], "checkout");
     let theirs = json!({"project": "search", "included": ["u"]});

@@ -263,24 +263,6 @@ async fn a_new_split_does_not_inherit_the_salt_of_its_segment() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_warning_about_the_off_variant_has_the_command_that_keeps_the_live_one() {
-    let (_node, api) = new_flag().await;
-    let definition =
-        json!({"type": "number", "variants": {"none": 0, "v1": 1, "v2": 2}, "off_variant": "none"});
-    api.replace("/v1/flags/f", definition).await;
-    let set = |shares: Value| json!({"op": "set_percentages", "percentages": shares});
-    edit(&api, "", set(json!({"v1": 80, "v2": 20}))).await.ok();
-    let rule = json!({"op": "add_rule", "when": germany(), "percentages": {"v2": 10}});
-    for (change, arguments) in [(set(json!({"v2": 0})), "v1=100"), (rule, "--rule 1 v1=90")] {
-        let text = edit(&api, "dry_run=true", change).await.text;
-        assert!(
-            text.contains(&format!("pennon flag rollout f --env prod {arguments}")),
-            "{text}"
-        );
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_bulk_disable_stops_a_scheduled_launch_and_names_what_it_skips() {
     let (_node, api) = new_flag().await;
     api.create("/v1/flags/idle", flag()).await;

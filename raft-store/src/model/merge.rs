@@ -1,6 +1,7 @@
 //! Three-way merges of objects: by field, and within lists by the identity of their items (E4).
 
 mod ordered;
+mod overwriting;
 mod targets;
 #[cfg(test)]
 mod tests;
@@ -9,8 +10,8 @@ use foldhash::HashSet;
 use pennon_evaluator::document::{Document, Flag, Policy};
 use serde_json::Value;
 
-/// Longer ordered lists are not merged, because the cost is more than linear.
-const ITEMS_MAX: usize = 1_000;
+use self::ordered::OnClash;
+pub use self::overwriting::merge_overwriting;
 
 /// Applies the change from `base` to `edited` onto `current`. Null is an absent object. `None` on a conflict.
 pub fn merge(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
@@ -109,8 +110,5 @@ fn merge_lists(name: &str, base: &Value, edited: &Value, current: &Value) -> Opt
             .filter(|item| !in_base.contains(item) && !in_current.contains(item));
         return Some(kept.chain(added).cloned().collect());
     }
-    if all.iter().any(|side| side.len() > ITEMS_MAX) {
-        return None;
-    }
-    ordered::merge(base, edited, current)
+    ordered::merge(all, OnClash::Fail)
 }

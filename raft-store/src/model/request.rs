@@ -86,7 +86,7 @@ pub enum Operation {
     Rely,
     /// Edit the subject keys of a segment. Adding creates a missing segment.
     Members(Arc<MemberEdit>),
-    /// Act on a pending change. It must be the only change in its request.
+    /// Act on a pending change. Only a cancellation or a sparing can have other changes beside it.
     Pending(Arc<PendingAction>),
 }
 

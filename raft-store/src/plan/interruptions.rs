@@ -15,11 +15,11 @@ use pennon_evaluator::document::{is_enabled, with_enabled};
 use super::approvals::parsed;
 use super::forecast::{Changes, Forecast, is_earlier};
 use super::pending::Transition;
-use super::{Authority, Decided, DraftBatch, RuleShare, roles};
+use super::{Authority, Decided, DraftBatch, RuleShare, roles, scheduled_removals};
 use crate::machine::project_in;
 use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
 use crate::model::level::Planted;
-use crate::model::request::{Operation, Request};
+use crate::model::request::{Operation, Request, RequestedWrite};
 use crate::model::values::{PendingChange, PendingOp, PendingState, PendingWrite};
 
 /// The other open changes, as far as they were looked at.
@@ -52,6 +52,10 @@ pub(super) fn update(
         && let Some(rollout) = others.open(&shortcut.rollout.as_str().into())
     {
         rollout.take_shortcut(shortcut);
+    }
+    // Before the conflicts are judged, because a spared subject is none.
+    for write in request.changes() {
+        others.spare_granted(write);
     }
     let values = decided.values();
     for (object, value) in &values {
@@ -152,6 +156,23 @@ impl<'a> Others<'a> {
         for (key, _) in self.draft.machine.pending_on(object) {
             self.open(key).map(&mut visit);
         }
+    }
+
+    /// Takes the subjects that a write lists out of the removals that were scheduled before anybody asked for it.
+    fn spare_granted(&mut self, write: &RequestedWrite) {
+        let own = self.authority.pending.map(|(_, own)| own);
+        // The scheduled start of a trial must not cancel its end.
+        if own.is_some_and(|own| own.at_ms.is_some()) {
+            return;
+        }
+        let machine = &self.draft.machine;
+        let granted = LazyCell::new(|| scheduled_removals::granted_by(machine, write));
+        self.each_on(&write.object, |other| {
+            let is_earlier = own.is_none_or(|own| other.change.created() < own.created());
+            if other.change.at_ms.is_some() && is_earlier {
+                other.spare(&write.object, &granted);
+            }
+        });
     }
 
     /// Gives a base to the changes that were made against no policy, once it has a default that was launched or chosen.

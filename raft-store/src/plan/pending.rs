@@ -301,6 +301,10 @@ impl Transition<'_> {
                 self.record_with_reason("cancelled");
                 return self.take_back(state);
             }
+            (PendingAction::Spare(spared), _) if state.is_open() => {
+                let policy = ObjectId::policy(spared.environment, spared.flag.as_str());
+                self.spare(&policy, &spared.subjects);
+            }
             (PendingAction::Pause, Active) => {
                 (self.change.state, self.change.held) = (Paused, None);
                 self.record_with_reason("paused");

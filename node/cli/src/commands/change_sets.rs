@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, Preview, ops};
+use pennon_client::api::{
+    Change, ChangesWritten, DryRun, LiveReview, PendingWritten, Preview, WriteOperation, ops,
+};
 use pennon_editing::present::named;
 use pennon_editing::stored::segments_named;
 use pennon_evaluator::document::{Document, Flag, Policy};
@@ -15,10 +17,8 @@ use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
 
 use super::write::WriteArgs;
-use super::write::consent::{LiveWrite, Output, Proposal, Question};
+use super::write::single::count_reads;
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::add_to_result;
-use crate::output::warnings;
 use crate::remote::connection::CliContext;
 use pennon_editing::compact::Compact;
 
@@ -68,6 +68,10 @@ pub struct ChangeSets<'a> {
     /// Each is posted with the write of its object.
     records: Option<&'a RecordChanges>,
     backup_version: Option<Version>,
+    /// The version up to which the writes may lift kill switches.
+    base: Option<Version>,
+    applies_files: bool,
+    is_restore: bool,
 }
 
 impl<'a> ChangeSets<'a> {
@@ -77,12 +81,8 @@ impl<'a> ChangeSets<'a> {
         };
         let sizes = Vec::from_iter(writes.iter().map(size));
         if writes.len() <= WRITES_MAX && sizes.iter().sum::<usize>() <= SINGLE_BYTES_MAX {
-            return Self {
-                sets: vec![(0..writes.len()).collect()],
-                writes,
-                records: None,
-                backup_version: None,
-            };
+            let sets = vec![(0..writes.len()).collect()];
+            return Self::of(writes, sets);
         }
         let depths = [depths(&writes, false), depths(&writes, true)];
         let leaders = leaders(&writes, &depths[0]);
@@ -115,25 +115,39 @@ impl<'a> ChangeSets<'a> {
                 }
             }
         }
+        Self::of(writes, sets)
+    }
+
+    fn of(writes: Vec<Write<'a>>, sets: Vec<Vec<usize>>) -> Self {
         Self {
             writes,
             sets,
             records: None,
             backup_version: None,
+            base: None,
+            applies_files: false,
+            is_restore: false,
         }
     }
 
-    pub(crate) fn recording(self, records: &'a RecordChanges) -> Self {
+    /// For the files of a directory, with their records.
+    pub(crate) fn of_files(self, records: &'a RecordChanges) -> Self {
         Self {
             records: Some(records),
+            applies_files: true,
             ..self
         }
     }
 
-    /// For a restore from a backup of the same cluster.
+    pub(crate) fn based_on(self, base: Option<Version>) -> Self {
+        Self { base, ..self }
+    }
+
+    /// For a restore. The version is that of a backup of the same cluster.
     pub fn of_backup(self, backup_version: Option<Version>) -> Self {
         Self {
             backup_version,
+            is_restore: true,
             ..self
         }
     }
@@ -159,11 +173,13 @@ impl<'a> ChangeSets<'a> {
     }
 
     /// Sends the change sets in order. Pointers in the result, and in a failure, start with an index into the writes.
+    ///
+    /// Only a single change set is bound to the `fingerprint` of its review. Several have their own preconditions.
     pub async fn post(
         &self,
         context: &CliContext,
         why: &WriteArgs,
-        restores: bool,
+        fingerprint: Option<&str>,
     ) -> Result<Posted, Failure> {
         self.check_deferrable(why)?;
         let mut all = ChangesWritten::default();
@@ -176,10 +192,12 @@ impl<'a> ChangeSets<'a> {
             } else {
                 why.committed()
             };
-            let post =
-                ops::PostChanges::new(&self.recorded_body(set)).restore(restores.then_some(true));
-            let post = post.base(why.base).backup_version(self.backup_version);
-            let sent = why.send(context, post).await;
+            let post = self
+                .request(&self.recorded_body(set))
+                .restore(self.is_restore.then_some(true))
+                .backup_version(self.backup_version)
+                .reviewed(fingerprint.filter(|_| self.is_atomic()));
+            let sent = why.call(context, post).await;
             let response = match sent.map_err(|failure| failure.with_places(relocated)) {
                 Ok(response) => response,
                 Err(failure) if done == 0 => return Err(failure),
@@ -190,7 +208,7 @@ impl<'a> ChangeSets<'a> {
                         }
                         _ => "Run the command again for the rest.",
                     };
-                    return Err(failure.hint(format!(
+                    return Err(failure.for_good().hint(format!(
                         "{done} of {} change sets were written before this one. {rest}",
                         self.sets.len()
                     )));
@@ -208,8 +226,6 @@ impl<'a> ChangeSets<'a> {
                     json,
                 });
             }
-            // Now, because the next change set may fail or the command be interrupted.
-            warnings::report_general(&context.terminal, &written.warnings);
             all.results.extend(written.results);
             for mut warning in written.warnings {
                 warning.pointer = relocated(&warning.pointer).unwrap_or_default();
@@ -233,78 +249,42 @@ impl<'a> ChangeSets<'a> {
         })
     }
 
-    /// Shows the node's review, counts live reads and asks. Returns the options to write with.
-    ///
-    /// With `is_agreed`, nobody waits for the review. The writes return its warnings too, so they are not sent twice.
-    pub(crate) async fn consent(
+    fn request(&self, body: &Value) -> ops::PostChanges {
+        let post = ops::PostChanges::new(body).base(self.base);
+        post.applies_files(self.applies_files)
+    }
+
+    /// Starts or continues the live review.
+    pub(crate) async fn count_reads(
         &self,
         context: &CliContext,
         why: &WriteArgs,
-        question: Question,
-        is_agreed: bool,
-    ) -> Result<WriteArgs, Failure> {
-        let preview = self.check(context, why, is_agreed).await?;
-        let proposal = Proposal {
-            preview: &preview,
-            output: Output::Stderr,
-            write: self.live_write(why, question),
-            question,
+        preview: &Preview,
+    ) -> Result<LiveReview, Failure> {
+        let [set] = &self.sets[..] else {
+            let text = "no live review: the writes need several change sets; split them";
+            return Err(Failure::new(Exit::CheckFailed, text));
         };
-        proposal.consent(context, why).await
+        count_reads(context, why, self.request(&self.body(set)), preview).await
     }
 
-    /// Runs only the gate, for writes that were agreed to before some of them were made.
-    pub(crate) async fn gate(
+    /// The node's review. Fails if a limited role does not allow the writes, and a dry run also where they would.
+    pub(crate) async fn review(
         &self,
         context: &CliContext,
         why: &WriteArgs,
-    ) -> Result<WriteArgs, Failure> {
-        let proposal = Proposal {
-            preview: &Preview::default(),
-            output: Output::None,
-            write: self.live_write(why, Question::Never),
-            question: Question::Never,
-        };
-        proposal.consent(context, why).await
-    }
-
-    fn live_write(&self, why: &WriteArgs, question: Question) -> LiveWrite<ops::PostChanges> {
-        // The request can be megabytes, so it is built only if it may be sent.
-        let is_wanted = why.wants_live() || question != Question::Never;
-        match &self.sets[..] {
-            _ if self.writes.is_empty() || !is_wanted => LiveWrite::Empty,
-            [set] => LiveWrite::Operation(ops::PostChanges::new(&self.body(set)).base(why.base)),
-            _ => LiveWrite::Impossible("the writes need several change sets"),
-        }
-    }
-
-    /// The review to show. Fails if a limited role does not allow the writes, and a dry run also where they would.
-    async fn check(
-        &self,
-        context: &CliContext,
-        why: &WriteArgs,
-        is_agreed: bool,
     ) -> Result<Preview, Failure> {
         if self.writes.is_empty() {
             return Ok(Preview::default());
         }
-        let session = context.call(ops::GetSession::new()).await;
-        if session.is_ok_and(|one| one.limited_roles.is_some()) {
-            for set in &self.sets {
-                context
-                    .question(ops::CheckChanges::new(&self.body(set)))
-                    .await?;
-            }
-        } else if is_agreed && self.is_atomic() && !why.is_dry_run() {
-            return Ok(Preview::default());
-        }
         self.check_deferrable(why)?;
-        let mut preview = self.review(context, why.is_dry_run()).await?;
+        self.check_roles(context).await?;
+        let mut preview = self.preview(context, why.is_dry_run()).await?;
         let warnings = &mut preview.warnings;
         let is_allowed = !warnings.iter().any(|one| one.is(Code::Forbidden));
-        warnings.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
-        if !why.is_dry_run() || why.is_deferred() {
-            warnings.retain(|one| !one.is(Code::ApprovalRequired) && !one.is(Code::PendingChange));
+        // This route reviews the writes as if they were made now.
+        if why.is_deferred() {
+            warnings.retain(|one| !one.is(Code::PendingChange));
         }
         if why.is_dry_run() && (why.is_override || why.is_deferred() && is_allowed) {
             warnings.extend(self.try_options(context, why).await?);
@@ -312,18 +292,15 @@ impl<'a> ChangeSets<'a> {
         Ok(preview)
     }
 
-    /// The review without the warnings that the plan shows beside their values. In JSON, who moves joins the result instead.
-    pub(crate) async fn review(
-        &self,
-        context: &CliContext,
-        is_dry_run: bool,
-    ) -> Result<Preview, Failure> {
-        let mut preview = self.preview(context, is_dry_run).await?;
-        preview.warnings.retain(|one| one.pointer.is_empty());
-        if let Some(movers) = preview.movers.take_if(|_| !context.terminal.is_table()) {
-            add_to_result("movers", json!(movers));
+    async fn check_roles(&self, context: &CliContext) -> Result<(), Failure> {
+        let session = context.call(ops::GetSession::new()).await;
+        if session.is_ok_and(|one| one.limited_roles.is_some()) {
+            for set in &self.sets {
+                let check = ops::CheckChanges::new(&self.body(set));
+                context.question(check).await?;
+            }
         }
-        Ok(preview)
+        Ok(())
     }
 
     /// If the node cannot review the writes, a dry run is told so.
@@ -370,7 +347,7 @@ impl<'a> ChangeSets<'a> {
         why: &WriteArgs,
     ) -> Result<Vec<Warning>, Failure> {
         let first = &self.sets[0];
-        let post = why.on(ops::PostChanges::new(&self.body(first)).base(why.base));
+        let post = why.on(self.request(&self.body(first)));
         let previewed = context.question(DryRun::new(post)).await;
         let preview = previewed
             .map_err(|failure| failure.with_places(|pointer| relocated(first, pointer)))?;

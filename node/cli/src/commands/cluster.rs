@@ -142,7 +142,9 @@ async fn change(
     dry: DryRunArgs,
     operation: impl Operation<Response = MemberChanged>,
 ) -> Result<(), Failure> {
-    let changed = dry.call(context, operation).await?;
+    let Some(changed) = dry.call(context, operation).await? else {
+        return Ok(());
+    };
     let became = match changed.role.as_str() {
         "voter" => "is now a voter",
         "leader" => "is now the leader",

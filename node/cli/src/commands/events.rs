@@ -4,14 +4,17 @@ mod export;
 mod import;
 mod writer;
 
+use std::collections::BTreeSet;
+
 use clap::{Subcommand, ValueEnum};
-use pennon_client::api::{ObjectName, ops};
+use pennon_client::api::{Change, ObjectName, ops};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::Erasure;
 use serde_json::json;
 
 use self::export::Export;
 use self::import::Import;
+use crate::commands::live::LiveArgs;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
@@ -67,10 +70,13 @@ impl EventsCommand {
             Self::Import(import) => import.run(context).await,
             Self::Erase { subject, why } => {
                 let value = json!({ "requested_ms": jiff::Timestamp::now().as_millisecond() });
-                for key in subject {
+                let erasures = BTreeSet::from_iter(subject).into_iter().map(|key| {
                     let name = ObjectName::new(Kind::Erasure.as_str(), None, &Erasure::key(&key));
-                    write::put(context, &name, &value, None, &why).await?;
-                }
+                    Change::new(name, Some(value.clone()), None)
+                });
+                let post = ops::PostChanges::new(&json!(Vec::from_iter(erasures)));
+                let saved = write::send(context, post, &why, &LiveArgs::default()).await?;
+                write::report_all(context, saved)?;
                 context.terminal.note(
                     "The stored bytes on the nodes expire with each environment's retention. \
                      Delete what sinks and earlier exports have received yourself.",

@@ -1,21 +1,19 @@
 //! Waits for a live review and shows it. With `--max-moved`, it decides whether the write goes on.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
-use pennon_client::api::{DryRun, LiveEnvironment, LiveFlag, LiveReview, WriteOperation, ops};
+use pennon_client::api::{LiveFlag, LiveReview, ops};
 use pennon_editing::live::DURATION_MAX;
-use pennon_editing::live::gate::{Gate, Objection};
+use pennon_editing::live::gate::Gate;
 use pennon_editing::time::moment;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::failure::{Exit, Failure};
 use crate::input::values::percent;
-use crate::output::terminal::{SHOWN_MAX, add_to_result, cut, is_interactive, shown, some_of};
+use crate::output::terminal::{SHOWN_MAX, cut, is_interactive, shown, some_of};
 use crate::remote::connection::CliContext;
-use serde_json::json;
 
 /// Before a question, unless `--live` says otherwise.
 const QUESTION_WAIT: Duration = Duration::from_secs(3);
@@ -23,8 +21,6 @@ const QUESTION_WAIT: Duration = Duration::from_secs(3);
 const GATE_WAIT_MIN: Duration = Duration::from_secs(3);
 const GATE_WAIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(900);
-/// So many independent reads show a move of 1% with a probability of 95%.
-const READS_MIN: u64 = 300;
 
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct LiveWaitArgs {
@@ -38,28 +34,21 @@ pub struct LiveArgs {
     #[command(flatten)]
     wait: LiveWaitArgs,
 
-    /// Refuse the change, with exit code 7, if it moves more than this share of a service's reads. Waits up to --live, or 60s
+    /// Refuse the change, with exit code 7, if it moves more than this share of subjects or of a service's reads, or no read has the attribute of a new rule. Waits up to --live, or 60s
     #[arg(long, value_name = "PERCENT", value_parser = share, help_heading = "Review")]
     max_moved: Option<f64>,
 
-    /// Let --max-moved stop a change only on evidence, so that a quiet service stops nothing. It then also stops a larger move of all subjects, and a rule whose attribute no read has
-    #[arg(
-        long,
-        requires = "max_moved",
-        conflicts_with = "min_reads",
-        help_heading = "Review"
-    )]
+    #[arg(long, hide = true)]
     evidence: bool,
 
-    /// Let --max-moved judge a new rule that waits for $now as if its time had come, like a change with --at
-    #[arg(long, requires = "max_moved", help_heading = "Review")]
+    #[arg(long, hide = true)]
     include_future: bool,
 
-    /// An attribute that few subjects have, so that --evidence passes a rule for it although no read has it; may be repeated
+    /// An attribute that few subjects have, so that --max-moved passes a rule for it although no read has it; may be repeated
     #[arg(
         long,
         value_name = "NAME",
-        requires = "evidence",
+        requires = "max_moved",
         help_heading = "Review"
     )]
     rare_attribute: Vec<String>,
@@ -73,7 +62,7 @@ pub struct LiveArgs {
     )]
     ignore_env: Vec<String>,
 
-    /// Reads that --max-moved needs of each service [default: 300]
+    /// Also refuse the change unless each service has given this many reads, such as 300
     #[arg(
         long,
         value_name = "N",
@@ -127,110 +116,54 @@ impl LiveArgs {
         self.is_gate() || self.wait.live.is_some()
     }
 
-    fn objections(&self, gate: Gate<'_>, review: &LiveReview) -> Vec<Objection> {
-        match self.evidence {
-            true => gate.evidence_with(review, &self.rare_attribute),
-            false => gate.objections(review),
-        }
+    fn gate(&self) -> Option<Gate<'_>> {
+        Some(Gate {
+            moved_percent_max: self.max_moved?,
+            reads_min: self.min_reads,
+            rare: &self.rare_attribute,
+            ignored: &self.ignore_service,
+        })
     }
 
-    /// For a write that cannot be reviewed. A gate then fails.
-    pub(crate) fn skip(&self, context: &CliContext, why: &str) -> Result<(), Failure> {
-        let text = format!("no live review: {why}");
-        if self.is_gate() {
-            return Err(refused().hint(text));
-        }
-        if self.is_given() {
-            context.terminal.note(text);
-        }
-        Ok(())
-    }
-
-    /// Reviews a write, if the options say so or a question follows. Fails if the gate does.
-    pub(crate) async fn of_write(
-        &self,
-        context: &CliContext,
-        operation: impl WriteOperation + Clone,
-        asks: bool,
-    ) -> Result<Option<LiveReview>, Failure> {
-        let first_lifts = OnceLock::new();
-        let poll = async || {
-            let preview = context
-                .question(
-                    DryRun::new(operation.clone())
-                        .live()
-                        .future(self.include_future),
-                )
-                .await?
-                .into_inner();
-            let known = first_lifts.get_or_init(|| preview.warnings.clone());
-            if let Some(lift) = preview.warnings.iter().find(|lift| !known.contains(lift)) {
-                let text = "a flag was disabled during the live review, so nothing was changed";
-                return Err(Failure::new(Exit::Conflict, text).hint(&lift.message)); // I14
-            }
-            preview
-                .live
-                .ok_or_else(|| Failure::other("the node returned no live review"))
-        };
-        self.run(context, asks, poll).await
-    }
-
+    /// Counts the reads of a stored change, if the options say so, and prints them.
     pub(crate) async fn of_pending(
         &self,
         context: &CliContext,
         id: &str,
-        asks: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<Option<LiveReview>, Failure> {
         let poll = async || {
-            Ok(context
-                .question(
-                    ops::ReviewPendingLive::new(id).future(self.include_future.then_some(true)),
-                )
-                .await?
-                .into_inner())
+            let counted = context.question(ops::ReviewPendingLive::new(id)).await?;
+            Ok(counted.into_inner())
         };
-        self.run(context, asks, poll).await.map(drop)
+        self.count(context, false, poll).await
     }
 
     /// A pass must not read as if it covered the whole change.
     pub(crate) fn unjudged(&self, review: &LiveReview) -> Vec<String> {
-        if !self.is_gate() {
+        let mut names = Vec::new();
+        for environment in &review.environments {
+            let is_unavailable = environment.state == "unavailable";
+            for flag in environment.flags.iter().filter(|flag| flag.gated) {
+                if is_unavailable || flag.unjudged.is_some() {
+                    names.push(format!("{} in {}", flag.flag, environment.environment));
+                }
+            }
+        }
+        if !self.is_gate() || names.is_empty() {
             return Vec::new();
         }
-        let named = |is_meant: &dyn Fn(&LiveEnvironment, &LiveFlag) -> bool| {
-            let names = review.environments.iter().flat_map(|environment| {
-                let flags = environment
-                    .flags
-                    .iter()
-                    .filter(|flag| flag.gated && is_meant(environment, flag));
-                flags.map(|flag| format!("{} in {}", flag.flag, environment.environment))
-            });
-            Some(some_of(&Vec::from_iter(names), SHOWN_MAX)).filter(|names| !names.is_empty())
-        };
-        let option = "--include-future";
-        let notes = [
-            named(&|environment, flag| {
-                flag.unjudged.is_some() || environment.state == "unavailable"
-            })
-            .map(|flags| format!("the gate passes without the reads of {flags}")),
-            named(&|_, flag| flag.starts_at.is_some() && !self.include_future).map(|flags| {
-                format!("the gate judges the later start of {flags} only with {option}")
-            }),
-        ];
-        notes.into_iter().flatten().collect()
+        let flags = some_of(&names, SHOWN_MAX);
+        vec![format!("the gate passes without the reads of {flags}")]
     }
 
-    async fn run(
+    /// Counts and prints the reads that a write would move, if the options say so or a person `is_watching`.
+    pub(crate) async fn count(
         &self,
         context: &CliContext,
-        asks: bool,
+        is_watching: bool,
         poll: impl AsyncFn() -> Result<LiveReview, Failure>,
     ) -> Result<Option<LiveReview>, Failure> {
-        let gate = self.max_moved.map(|moved_percent_max| Gate {
-            moved_percent_max,
-            reads_min: self.min_reads.unwrap_or(READS_MIN),
-            ignored: &self.ignore_service,
-        });
+        let gate = self.gate();
         let poll = async || {
             let mut review = poll().await?;
             review
@@ -247,9 +180,9 @@ impl LiveArgs {
                         .terminal
                         .note(format!("counting reads for up to {} s", wait.as_secs()));
                 }
-                watch(poll, wait, gate.map(|gate| (self, gate)), &mut latest).await?;
+                watch(poll, wait, gate, &mut latest).await?;
             }
-            None if asks => {
+            None if is_watching => {
                 // Nobody asked for it, so only a conflict fails the command, and nothing holds up the question.
                 let watching = watch(poll, QUESTION_WAIT, None, &mut latest);
                 match timeout_at(Instant::now() + QUESTION_WAIT, watching).await {
@@ -278,34 +211,39 @@ impl LiveArgs {
                     .note("no live review: this gives no flag other rules or values now");
             }
         }
-        add_to_result("live", json!(review));
-        let objections = gate.map_or_else(Vec::new, |gate| self.objections(gate, &review));
-        if objections.is_empty() {
-            let quiet = Vec::from_iter(
-                gate.into_iter()
-                    .flat_map(|gate| gate.quiet_services(&review).0),
+        Ok(Some(review))
+    }
+
+    /// Fails if there is a gate, and these counts do not pass it.
+    pub(crate) fn judge(
+        &self,
+        context: &CliContext,
+        review: Option<&LiveReview>,
+    ) -> Result<(), Failure> {
+        let Some((gate, review)) = self.gate().zip(review) else {
+            return Ok(());
+        };
+        let objections = gate.objections(review);
+        if !objections.is_empty() {
+            let texts = objections.into_iter().take(SHOWN_MAX).map(|one| one.text);
+            return Err(texts.fold(refused(), Failure::hint));
+        }
+        let mut notes = self.unjudged(review);
+        let quiet = Vec::from_iter(gate.quiet_services(review).0).join(", ");
+        if !quiet.is_empty() {
+            notes.insert(
+                0,
+                format!("the gate passes, with few or no reads from {quiet}"),
             );
-            if !quiet.is_empty() {
-                context.terminal.note(shown(&format!(
-                    "note: the gate passes, with few or no reads from {}",
-                    quiet.join(", ")
-                )));
-            }
-            for text in self.unjudged(&review) {
-                context.terminal.note(shown(&format!("note: {text}")));
-            }
-            return Ok(Some(review));
         }
-        let lacks_reads = objections.iter().any(|one| one.lacks_reads);
-        let mut hints = Vec::from_iter(objections.into_iter().take(SHOWN_MAX).map(|one| one.text));
-        if lacks_reads {
-            hints.push("With --evidence, a quiet service stops nothing.".into());
+        for text in notes {
+            context.terminal.note(shown(&format!("note: {text}")));
         }
-        Err(hints.into_iter().fold(refused(), Failure::hint))
+        Ok(())
     }
 }
 
-fn refused() -> Failure {
+pub(crate) fn refused() -> Failure {
     Failure::new(Exit::CheckFailed, "the change does not pass --max-moved")
 }
 
@@ -313,7 +251,7 @@ fn refused() -> Failure {
 async fn watch(
     poll: impl AsyncFn() -> Result<LiveReview, Failure>,
     wait: Duration,
-    gate: Option<(&LiveArgs, Gate<'_>)>,
+    gate: Option<Gate<'_>>,
     latest: &mut Option<LiveReview>,
 ) -> Result<(), Failure> {
     let deadline = Instant::now() + wait;
@@ -326,8 +264,8 @@ async fn watch(
             .filter(|one| one.state != "unavailable");
         let is_done = match gate {
             None => running.next().is_none(),
-            Some((options, gate)) => {
-                let objections = options.objections(gate, review);
+            Some(gate) => {
+                let objections = gate.objections(review);
                 let (_, expects_reads) = gate.quiet_services(review);
                 let is_decided = match objections.is_empty() {
                     true => !expects_reads,

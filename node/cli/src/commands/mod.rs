@@ -11,7 +11,7 @@ pub mod evaluate;
 pub mod events;
 pub mod explain;
 pub mod lists;
-mod live;
+pub mod live;
 pub mod login;
 pub mod objects;
 pub mod pending;

@@ -40,11 +40,10 @@ pub async fn run(command: ObjectCommand, context: CliContext) -> Result<(), Fail
             key,
             from: Some(from),
             preview,
-            yes,
             why,
-        }) => super::edit::environment::copy(&context, from, key, preview, why, yes).await,
+        }) => super::edit::environment::copy(&context, from, key, preview, why).await,
         ObjectCommand::DeleteEnvironment(command) => {
-            super::edit::environment::delete(&context, command.key, command.why, command.yes).await
+            super::edit::environment::delete(&context, command.key, command.why).await
         }
         ObjectCommand::Environment(EnvironmentVerb::Create {
             key, preview, why, ..

@@ -1,5 +1,6 @@
 //! `pennon pending` names a pending change by its id, and `pennon rollout` by its flag.
 
+mod action;
 mod start;
 
 use std::collections::BTreeSet;
@@ -8,26 +9,23 @@ use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::Version;
 use pennon_client::api::ops::{
     AdvanceRollout, ApprovePending, CancelPending, GetAgenda, KeepRollout, MovePending,
-    PausePending, ResumePending, ReviewPending,
+    PausePending, ResumePending,
 };
-use pennon_client::api::{
-    Approval, Expected, Object, ObjectName, Operation, PendingWritten, WriteOperation,
-};
+use pennon_client::api::{Expected, Object, ObjectName, Operation, PendingWritten, WriteOperation};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 
+use self::action::{Action, AsWrite, Verb};
 use self::start::StartArgs;
 use super::pending_output as print;
 pub(crate) use super::pending_output::{now_ms, report};
 
 use super::edit::PolicyArgs;
-use super::write::consent::Review;
-use super::write::{DryRunArgs, WriteArgs};
-use crate::commands::live::{LiveArgs, LiveWaitArgs};
+use super::write::{self, DryRunArgs, Saved, WriteArgs};
+use crate::commands::live::{LiveArgs, LiveWaitArgs, refused};
 use crate::failure::{Exit, Failure};
 use crate::input::values::future_time;
-use crate::output::differ::print_diff;
-use crate::output::terminal::{Terminal, agree, is_interactive, object_name};
+use crate::output::review::Review;
 use crate::remote::connection::{CliContext, decode};
 use crate::remote::hints::with_nearest;
 
@@ -59,6 +57,9 @@ pub struct ActionArgs<T: Args> {
     reason: Option<String>,
     #[command(flatten)]
     dry: DryRunArgs,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// What a change waits for.
@@ -95,9 +96,6 @@ pub enum PendingVerb {
     Approve {
         #[command(flatten)]
         action: ActionArgs<IdArgs>,
-        /// Do not ask for confirmation
-        #[arg(short, long)]
-        yes: bool,
         /// Fail unless the change is still at this version, which pending get prints
         #[arg(long, value_name = "VERSION")]
         if_version: Option<Version>,
@@ -123,7 +121,7 @@ pub enum PendingVerb {
     /// Pause a change
     Pause(ActionArgs<IdArgs>),
     /// Resume a paused or suspended change
-    Resume(ResumeArgs<IdArgs>),
+    Resume(ActionArgs<IdArgs>),
 }
 
 #[derive(Debug, Subcommand)]
@@ -144,14 +142,11 @@ pub enum RolloutCommand {
     /// Take no further steps; the guard keeps watching
     Pause(ActionArgs<PolicyArgs>),
     /// Resume a paused or suspended rollout
-    Resume(ResumeArgs<PolicyArgs>),
+    Resume(ActionArgs<PolicyArgs>),
     /// Take the next step now, whatever the guards say
     Advance {
         #[command(flatten)]
         target: PolicyArgs,
-        /// Do not ask for confirmation
-        #[arg(short, long)]
-        yes: bool,
         #[command(flatten)]
         why: WriteArgs,
 
@@ -177,51 +172,40 @@ pub struct CancelArgs {
     is_override: bool,
 }
 
-#[derive(Args, Debug)]
-pub struct ResumeArgs<T: Args> {
-    #[command(flatten)]
-    action: ActionArgs<T>,
-    /// Do not ask for confirmation if the change would now do something else
-    #[arg(short, long)]
-    yes: bool,
-}
-
-impl<T: Args> ResumeArgs<T> {
-    /// Shows how the change differs from what it showed, and resumes it.
-    async fn run(&self, context: &CliContext, id: &str) -> Result<(), Failure> {
-        // If this fails, so does the action, which says more.
-        let review = context.call(ReviewPending::new(id)).await;
-        let differences = review
-            .map(|review| review.into_inner().differences)
-            .unwrap_or_default();
-        if !differences.is_empty() {
-            let aside = Terminal::aside();
-            aside.line("This differs from what the change showed:")?;
-            for diff in &differences {
-                print_diff(&aside, &object_name(&diff.object), &diff.lines)?;
-            }
-            if is_interactive() && !self.yes && !self.action.dry.dry_run {
-                agree("Resume?", "use --yes to resume")?;
-            }
-        }
-        self.action.act(context, id, Action::Resume).await
+/// Judges a stored change by its live review. One that has run, or cannot, moves nothing, and that must not pass a gate.
+async fn review_live(context: &CliContext, id: &str, live: &LiveArgs) -> Result<Review, Failure> {
+    let review = Review {
+        live: live.of_pending(context, id).await?,
+        ..Review::default()
+    };
+    if let Err(failure) = live.judge(context, review.live.as_ref()) {
+        return Err(failure.with_review(review));
     }
-}
-
-/// A change that has run, or cannot, moves nothing. That must not pass a gate.
-async fn review_live(context: &CliContext, id: &str, live: &LiveArgs) -> Result<(), Failure> {
-    live.of_pending(context, id, false).await?;
     if !live.is_gate() {
-        return Ok(());
+        return Ok(review);
     }
     let name = ObjectName::new(Kind::Pending.as_str(), None, id);
     let change: PendingChange = decode(&context.get(&name).await?.value)?;
-    match (change.state, change.step) {
-        (PendingState::AwaitingApproval | PendingState::Active, 0) => Ok(()),
-        (state, _) => live.skip(
-            context,
-            &format!("{id} is {}, and no longer waits to start", state.words()),
-        ),
+    let waits = matches!(
+        change.state,
+        PendingState::AwaitingApproval | PendingState::Active
+    );
+    if !waits || change.step > 0 {
+        let state = change.state.words();
+        let text = format!("no live review: {id} is {state}, and no longer waits to start");
+        return Err(refused().hint(text).with_review(review));
+    }
+    Ok(review)
+}
+
+/// Prints the response to an action, unless it was a dry run.
+async fn report_action(
+    context: &CliContext,
+    saved: Option<Saved<PendingWritten>>,
+) -> Result<(), Failure> {
+    match saved {
+        Some(saved) => report(context, &saved.json(), &saved, &saved.review).await,
+        None => Ok(()),
     }
 }
 
@@ -230,18 +214,19 @@ async fn take_shortcut(
     context: &CliContext,
     operation: impl WriteOperation<Response = PendingWritten> + Clone,
     why: &WriteArgs,
+    live: &LiveArgs,
 ) -> Result<(), Failure> {
     why.refuse_settled()?;
-    let written = why.send(context, operation).await?;
-    report(context, &written.json(), &written).await?;
-    if !context.terminal.is_table() {
-        return Ok(());
-    }
-    let change: Option<PendingChange> = written.change.as_ref().map(decode).transpose()?;
+    let saved = write::send(context, operation, why, live).await?;
+    let change = saved.as_ref().and_then(|saved| saved.change.as_ref());
+    let change: Option<PendingChange> = change.map(decode).transpose()?;
+    report_action(context, saved).await?;
     let applied = change.filter(|change| change.state == PendingState::Applied);
     match applied.and_then(|change| change.shortcut) {
-        Some(shortcut) => print::status_of(context, &shortcut.rollout).await,
-        None => Ok(()),
+        Some(shortcut) if context.terminal.is_table() => {
+            print::status_of(context, &shortcut.rollout).await
+        }
+        _ => Ok(()),
     }
 }
 
@@ -320,132 +305,108 @@ impl PolicyArgs {
     }
 }
 
-enum Action {
-    Cancel,
-    Pause,
-    Resume,
-}
-
 impl<T: Args> ActionArgs<T> {
-    async fn post(
-        &self,
-        context: &CliContext,
-        operation: impl Operation<Response = PendingWritten>,
-    ) -> Result<(), Failure> {
-        let written = self.dry.call(context, operation).await?;
-        report(context, &written.json(), &written).await
+    fn write_args(&self) -> WriteArgs {
+        let mut args = WriteArgs::immediate(self.reason.clone(), self.dry);
+        args.yes = self.yes;
+        args
     }
 
-    async fn act(&self, context: &CliContext, id: &str, action: Action) -> Result<(), Failure> {
-        let why = self.reason.as_deref();
-        match action {
-            Action::Cancel => self.post(context, CancelPending::new(id).reason(why)).await,
-            Action::Pause => self.post(context, PausePending::new(id).reason(why)).await,
-            Action::Resume => self.post(context, ResumePending::new(id).reason(why)).await,
-        }
+    /// Cancels or pauses.
+    async fn stop(
+        &self,
+        context: &CliContext,
+        operation: impl Operation<Response = PendingWritten> + Clone,
+    ) -> Result<(), Failure> {
+        let saved = write::stop(context, AsWrite(operation), &self.write_args()).await?;
+        report_action(context, saved).await
+    }
+
+    async fn resume(&self, context: &CliContext, id: &str) -> Result<(), Failure> {
+        let resume = ResumePending::new(id);
+        let action = Action::new(id, Verb::Resume, resume);
+        action
+            .run(context, &self.write_args(), &LiveArgs::default())
+            .await
     }
 }
 
 impl PendingVerb {
     pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
-        let (args, action) = match self {
-            Self::Cancel(args) => (args, Action::Cancel),
-            Self::Pause(args) => (args, Action::Pause),
-            Self::Resume(args) => return args.run(context, &args.action.target.id).await,
-            Self::Move { action, at } => {
-                let request = MovePending::new(&action.target.id).at(at.as_str());
-                return action
-                    .post(context, request.reason(action.reason.as_deref()))
-                    .await;
+        match self {
+            Self::Cancel(args) => {
+                args.stop(context, CancelPending::new(&args.target.id))
+                    .await
             }
-            Self::List { args, kind } => return args.run(context, kind).await,
+            Self::Pause(args) => args.stop(context, PausePending::new(&args.target.id)).await,
+            Self::Resume(args) => args.resume(context, &args.target.id).await,
+            Self::Move { action, at } => {
+                let id = &action.target.id;
+                let mut args = action.write_args();
+                args.at = Some(at);
+                let action = Action::new(id, Verb::Move, MovePending::new(id));
+                action.run(context, &args, &LiveArgs::default()).await
+            }
+            Self::List { args, kind } => args.run(context, kind).await,
             Self::Get { target, live } if context.terminal.is_table() => {
                 print::show(context, &target.id).await?;
-                return review_live(context, &target.id, &live).await;
+                review_live(context, &target.id, &live).await.map(drop)
             }
             Self::Get { target, live } => {
-                review_live(context, &target.id, &live).await?;
-                return print::show(context, &target.id).await.map(drop);
+                let counted = review_live(context, &target.id, &live).await?;
+                print::show_with(context, &target.id, &counted).await?;
+                Ok(())
             }
             Self::Approve {
                 action,
-                yes,
                 if_version,
                 is_override,
                 live,
             } => {
-                let (id, mut seen) = (&action.target.id, if_version);
-                let is_shown = context.terminal.is_table() && !action.dry.dry_run;
-                if is_shown {
-                    seen = seen.or(Some(print::show(context, id).await?));
-                    context.terminal.line("")?;
-                }
-                let asks = is_shown && !yes && is_interactive();
-                LiveArgs::from(live).of_pending(context, id, asks).await?;
-                if asks {
-                    agree("Approve?", "use --yes to approve")?;
-                }
-                let mut approve = ApprovePending::new(id)
-                    .reason(action.reason.as_deref())
-                    .approval(is_override.then_some(Approval::Override));
-                if let Some(version) = seen {
+                let id = &action.target.id;
+                let mut args = action.write_args();
+                args.is_override = is_override;
+                let mut approve = ApprovePending::new(id);
+                if let Some(version) = if_version {
                     approve = approve.expecting(Expected::At(version));
                 }
-                return action.post(context, approve).await;
+                let action = Action::new(id, Verb::Approve, approve);
+                action.run(context, &args, &live.into()).await
             }
-        };
-        args.act(context, &args.target.id, action).await
+        }
     }
 }
 
 impl RolloutCommand {
     pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
-        let (args, action) = match self {
+        match self {
             Self::Cancel(args) if args.keep => {
-                let ActionArgs {
-                    target,
-                    reason,
-                    dry,
-                } = args.action;
-                let mut why = WriteArgs::immediate(reason, dry);
+                let mut why = args.action.write_args();
                 why.request_approval = args.request_approval;
                 why.is_override = args.is_override;
-                return take_shortcut(
-                    context,
-                    KeepRollout::new(&target.scope.env, &target.flag),
-                    &why,
-                )
-                .await;
+                let target = &args.action.target;
+                let keep = KeepRollout::new(&target.scope.env, &target.flag);
+                take_shortcut(context, keep, &why, &LiveArgs::default()).await
             }
-            Self::Advance {
-                target,
-                yes,
-                why,
-                live,
-            } => {
+            Self::Advance { target, why, live } => {
                 let advance = AdvanceRollout::new(&target.scope.env, &target.flag);
-                return take_shortcut(
-                    context,
-                    advance,
-                    &why.with_review(Review::Ask { yes }).with_live(live),
-                )
-                .await;
+                take_shortcut(context, advance, &why, &live.into()).await
             }
-            Self::Cancel(args) => (args.action, Action::Cancel),
-            Self::Pause(args) => (args, Action::Pause),
+            Self::Cancel(CancelArgs { action, .. }) => {
+                let id = action.target.rollout(context).await?;
+                action.stop(context, CancelPending::new(&id)).await
+            }
+            Self::Pause(args) => {
+                let id = args.target.rollout(context).await?;
+                args.stop(context, PausePending::new(&id)).await
+            }
             Self::Resume(args) => {
-                return args
-                    .run(context, &args.action.target.rollout(context).await?)
-                    .await;
+                let id = args.target.rollout(context).await?;
+                args.resume(context, &id).await
             }
-            Self::Start(args) => return args.run(context).await,
-            Self::List(args) => return args.run(context, Some(PendingKind::Rollout)).await,
-            Self::Get(args) => {
-                let id = args.rollout(context).await?;
-                return print::show(context, &id).await.map(drop);
-            }
-        };
-        let id = args.target.rollout(context).await?;
-        args.act(context, &id, action).await
+            Self::Start(args) => args.run(context).await,
+            Self::List(args) => args.run(context, Some(PendingKind::Rollout)).await,
+            Self::Get(args) => print::show(context, &args.rollout(context).await?).await,
+        }
     }
 }

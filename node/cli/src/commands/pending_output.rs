@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::Version;
 use pennon_client::api::{GuardStatuses, Object, ObjectName, PendingWritten, ops};
 use pennon_editing::present::title;
 use pennon_editing::releases::wording;
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{Obstacle, PendingChange, PendingState};
 use serde_json::{Value, json};
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::commands::lists::print_rows;
 use crate::failure::Failure;
 use crate::output::differ::print_diff;
+use crate::output::review::Review;
 use crate::output::terminal::{Cell, Paint, object_name, shown};
 use crate::output::warnings;
 use crate::remote::connection::{CliContext, decode};
@@ -163,7 +164,16 @@ pub(super) async fn status_of(context: &CliContext, id: &str) -> Result<(), Fail
 }
 
 /// Shows one change, and returns the version that was shown.
-pub(super) async fn show(context: &CliContext, id: &str) -> Result<Version, Failure> {
+pub(super) async fn show(context: &CliContext, id: &str) -> Result<(), Failure> {
+    show_with(context, id, &Review::default()).await.map(drop)
+}
+
+/// The same, with the counts of a live review in its JSON. Returns the warnings that it has shown.
+pub(super) async fn show_with(
+    context: &CliContext,
+    id: &str,
+    counted: &Review,
+) -> Result<Vec<Warning>, Failure> {
     let terminal = &context.terminal;
     let name = ObjectName::new(Kind::Pending.as_str(), None, id);
     let object = context.call(ops::GetObject::new(&name)).await?;
@@ -174,7 +184,16 @@ pub(super) async fn show(context: &CliContext, id: &str) -> Result<Version, Fail
         if let Some(guards) = guards {
             body["guards"] = json!(guards.items);
         }
-        return terminal.value(&body).map(|()| object.version);
+        let review = context
+            .call(ops::ReviewPending::new(id))
+            .await?
+            .into_inner();
+        let mut all = counted.clone();
+        all.preview.diffs = review.diffs;
+        all.preview.movers = review.movers;
+        all.preview.warnings = review.warnings;
+        terminal.value(&all.added_to(body))?;
+        return Ok(all.preview.warnings);
     }
     let review = context.call(ops::ReviewPending::new(id)).await?;
     let version = match change.state {
@@ -205,7 +224,8 @@ pub(super) async fn show(context: &CliContext, id: &str) -> Result<Version, Fail
         let (at, what) = (time(event.at_ms), title::event(&change, &event.event));
         Vec::from([&*at, &what, &event.by, &event.detail].map(Cell::from))
     });
-    print_rows(context, &["TIME", "EVENT", "BY", "DETAIL"], rows).map(|()| object.version)
+    print_rows(context, &["TIME", "EVENT", "BY", "DETAIL"], rows)?;
+    Ok(review.into_inner().warnings)
 }
 
 /// Prints the response to a creation or an action.
@@ -213,6 +233,7 @@ pub(crate) async fn report(
     context: &CliContext,
     body: &Value,
     written: &PendingWritten,
+    review: &Review,
 ) -> Result<(), Failure> {
     let (terminal, id) = (&context.terminal, shown(&written.pending));
     let change = match &written.change {
@@ -235,7 +256,7 @@ pub(crate) async fn report(
             terminal.line(format!("  {}", shown(&line)))?;
         }
     }
-    warnings::report(terminal, &written.warnings);
+    warnings::report(terminal, &review.unseen(&written.warnings));
     match (change.state, change.obstacle(now_ms())) {
         (PendingState::AwaitingApproval, _) => terminal.note(format!(
             "Nothing is applied until another person runs:\n  pennon pending approve {id}"

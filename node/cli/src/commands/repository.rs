@@ -13,6 +13,7 @@
 
 mod apply;
 mod cluster;
+mod disables;
 pub mod export;
 mod files;
 pub mod import;
@@ -20,6 +21,7 @@ mod merge;
 mod mirror;
 mod plan;
 mod records;
+mod requests;
 mod sync;
 mod yaml;
 
@@ -29,6 +31,7 @@ use clap::Args;
 use pennon_client::api::{LiveReview, Preview};
 use pennon_evaluator::Code;
 
+use self::apply::Run;
 use self::export::export_to;
 use self::merge::ManualChanges;
 pub use self::mirror::{Mirror, SaveTimes};
@@ -38,8 +41,8 @@ use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::markdown::fenced;
-use crate::output::review;
-use crate::output::terminal::{SHOWN_MAX, counted, result_field};
+use crate::output::review::{self, Review};
+use crate::output::terminal::{SHOWN_MAX, counted};
 use crate::output::warnings::Configuration;
 use crate::remote::connection::CliContext;
 
@@ -82,25 +85,25 @@ pub struct CompareCommand {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  pennon apply -f flags                          preview, confirm and apply
-  pennon apply -f flags --yes --keep --atomic    merge with manual changes, and fail on a conflict
+  pennon apply -f flags                 preview, confirm and apply
+  pennon apply -f flags --yes --keep    merge with manual changes, and fail on a conflict
 
 Up to 10,000 changes or 15 MiB are applied atomically; more need several change sets, which the
 preview says. Overwriting a manual change made since the export is a conflict (exit code 4) unless
 you pass --keep or --force. Changes made by an earlier apply never conflict, so apply revisions in order.
-After a conflict in a policy, --keep applies only its disable. --prune leaves an empty folder alone,
-unless pennon.json claims it: {\"owns\": [\"flags\", \"environments/*/policies\"]}.
+Only disables go ahead of a gate, an approval or, with --keep, a conflict, unless the run also
+gives users another flag. --prune exits with 4 for an empty folder, unless pennon.json claims it:
+{\"owns\": [\"flags\", \"environments/*/policies\"]}.
 For a pipeline, prefer pennon sync.")]
 pub struct ApplyCommand {
     #[command(flatten)]
     scope: ScopeArgs,
 
-    /// Keep manual changes made in the cluster, and apply every edit that does not conflict with one
+    /// Keep manual changes made in the cluster. Exits with 4 if an edit conflicts with one
     #[arg(long, conflicts_with = "force")]
     keep: bool,
 
-    /// With --keep, exit with 4 if an edit in the files was not applied
-    #[arg(long, requires = "keep")]
+    #[arg(long, hide = true)]
     strict: bool,
 
     /// Overwrite manual changes made in the cluster, except kill switches
@@ -111,17 +114,12 @@ pub struct ApplyCommand {
     #[arg(long)]
     keep_pending: bool,
 
-    /// Write all of the commit or nothing. Otherwise, flags that it turns off are written even if the rest fails --max-moved or waits for approval
-    #[arg(long)]
+    #[arg(long, hide = true)]
     atomic: bool,
 
     /// With --dry-run, print the review as Markdown, for a comment on a pull request
     #[arg(long, requires = "dry_run")]
     markdown: bool,
-
-    /// Skip the confirmation prompt
-    #[arg(short, long)]
-    yes: bool,
 
     #[command(flatten)]
     why: WriteArgs,
@@ -176,13 +174,13 @@ pub async fn compare(command: CompareCommand, context: CliContext) -> Result<(),
     let choice = ManualChanges::Overwrite;
     let plan = plan(&context, &command.scope, choice, command.markdown).await?;
     if command.markdown {
-        print_markdown(&context, &plan, &LiveArgs::default(), None).await?;
-    } else if context.terminal.is_table() {
-        plan.show(&context)?;
-        show_movers(&context, &plan).await;
+        print_markdown(&context, &plan, &LiveArgs::default(), None, None).await?;
     } else {
-        show_movers(&context, &plan).await;
-        plan.show(&context)?;
+        let review = Review::of(review_of(&context, &plan).await);
+        plan.show(&context.terminal, &review)?;
+        if context.terminal.is_table() {
+            review::print_aside(&review.preview)?;
+        }
     }
     plan.change_sets().announce(&context);
     match plan.is_empty() {
@@ -192,23 +190,20 @@ pub async fn compare(command: CompareCommand, context: CliContext) -> Result<(),
 }
 
 /// The exit code of `diff` says only whether there are differences, so this never fails.
-async fn show_movers(context: &CliContext, plan: &Plan) {
-    let shown = plan
-        .change_sets()
-        .review(context, true)
-        .await
-        .and_then(|mut preview| {
-            // The job that applies the files has its own token and options.
-            preview
-                .warnings
-                .retain(|one| !one.is(Code::Forbidden) && !one.is(Code::ApprovalRequired));
-            review::print_aside(&preview)
-        });
-    if let Err(failure) = shown {
-        context
-            .terminal
-            .note(plan.explained(failure).text_as("no review"));
-    }
+async fn review_of(context: &CliContext, plan: &Plan) -> Preview {
+    let mut preview = match plan.change_sets().preview(context, true).await {
+        Ok(preview) => preview,
+        Err(failure) => {
+            let text = plan.explained(failure).text_as("no review");
+            context.terminal.note(text);
+            return Preview::default();
+        }
+    };
+    // The plan shows a warning beside its value, and the job that applies the files has its own token and options.
+    preview.warnings.retain(|one| {
+        one.pointer.is_empty() && !one.is(Code::Forbidden) && !one.is(Code::ApprovalRequired)
+    });
+    preview
 }
 
 async fn plan(
@@ -253,6 +248,7 @@ async fn print_markdown(
     context: &CliContext,
     plan: &Plan,
     gate: &LiveArgs,
+    live: Option<&LiveReview>,
     failure: Option<&Failure>,
 ) -> Result<(), Failure> {
     let (mut review, refusal) = match plan.change_sets().preview(context, true).await {
@@ -261,15 +257,11 @@ async fn print_markdown(
     };
     // The job that merges has its own token.
     review.warnings.retain(|one| !one.is(Code::Forbidden));
-    let live: Option<LiveReview> = result_field("live");
-    let passed = live.as_ref().filter(|_| failure.is_none());
+    let passed = live.filter(|_| failure.is_none());
     let unjudged = passed.map_or_else(Vec::new, |live| gate.unjudged(live));
-    context.terminal.line(plan.markdown(
-        &review,
-        live.as_ref(),
-        unjudged,
-        failure.or(refusal.as_ref()),
-    ))
+    context
+        .terminal
+        .line(plan.markdown(&review, live, unjudged, failure.or(refusal.as_ref())))
 }
 
 /// `pennon apply`.
@@ -279,30 +271,26 @@ pub async fn apply(command: ApplyCommand, context: CliContext) -> Result<(), Fai
         true => ManualChanges::Keep,
         false => ManualChanges::Overwrite,
     };
-    let mut plan = plan(&context, &command.scope, choice, command.markdown).await?;
-    plan.cancelled = Some(Vec::new());
-    plan.keeps_pending = command.keep_pending;
-    let options = apply::Options {
-        why: command.why.applying_files().with_base(plan.base),
-        live: command.live,
-        yes: command.yes,
-        atomic: command.atomic,
-        markdown: command.markdown,
+    let make_plan = async || {
+        let mut plan = plan(&context, &command.scope, choice, command.markdown).await?;
+        plan.cancelled = Some(Vec::new());
+        plan.keeps_pending = command.keep_pending;
+        let conflict = match command.force {
+            true => later_kill_switches(&plan),
+            false => plan.conflict(),
+        };
+        Ok((plan, conflict))
     };
-    let conflict = match command.force {
-        true => later_kill_switches(&plan),
-        false => plan.conflict(),
-    };
-    run(&context, &mut plan, &options, conflict).await?;
-    match plan.not_applied.len() {
-        count @ 1.. if command.strict => {
-            let text = format!(
-                "{} not applied, as named above; any others were",
-                counted(count, "edit")
-            );
-            Err(Failure::new(Exit::Conflict, text).hint(SETTLE))
+    let mut run = Run::new(make_plan, &command.live, command.markdown);
+    run.run(&context, &command.why).await?;
+    // Conflicts have stopped the run, so these are the folders that --prune has left.
+    match run.plan.not_applied.len() {
+        0 => Ok(()),
+        count => {
+            let folders = counted(count, "empty folder");
+            let text = format!("{folders} not pruned, as named above; the rest was applied");
+            Err(Failure::new(Exit::Conflict, text))
         }
-        _ => Ok(()),
     }
 }
 
@@ -314,34 +302,7 @@ fn later_kill_switches(plan: &Plan) -> Option<Failure> {
     let text = "nothing was applied, because a kill switch is newer than the files";
     let conflicts = plan.conflicts().iter().take(SHOWN_MAX);
     let failure = conflicts.fold(Failure::new(Exit::Conflict, text), Failure::hint);
-    Some(failure.hint("Run pennon export first, or apply the other edits with --keep."))
-}
-
-/// Draws a plan and writes it, unless it has a conflict.
-async fn run(
-    context: &CliContext,
-    plan: &mut Plan,
-    options: &apply::Options,
-    conflict: Option<Failure>,
-) -> Result<(), Failure> {
-    // Also what is not asked about is in the log of whoever did it.
-    let is_table = context.terminal.is_table();
-    if is_table && !options.markdown {
-        plan.show(context)?;
-    }
-    let writes_nothing = plan.is_empty() || options.why.is_dry_run();
-    let written = match conflict {
-        Some(conflict) => Err(conflict),
-        None => apply::write(context, plan, options).await,
-    };
-    if options.markdown {
-        print_markdown(context, plan, &options.live, written.as_ref().err()).await?;
-    }
-    // In JSON the plan comes last, because it lists the cancellations.
-    if !is_table && writes_nothing {
-        plan.show(context)?;
-    }
-    written
+    Some(failure.hint("Run pennon export first, which merges the kill switch into the files."))
 }
 
 /// Reads everything that the token may see.

@@ -4,15 +4,16 @@ use std::io::IsTerminal;
 
 use clap::{ArgGroup, Args};
 use pennon_client::Version;
-use pennon_client::admin::Response;
 use pennon_client::api::{FlagSelection, ObjectName, Written, ops};
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
+use serde_json::json;
 
 use super::delivery;
 
-use super::write::consent::Review;
-use super::write::{self, WriteArgs, send};
+use super::write::single::Single;
+use super::write::submit::{Outcome, submit};
+use super::write::{self, Saved, WriteArgs};
 use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
@@ -29,10 +30,6 @@ pub struct EnableCommand {
 
     #[command(flatten)]
     scope: EnvArgs,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
 
     #[command(flatten)]
     why: WriteArgs,
@@ -83,44 +80,57 @@ impl EnableCommand {
                 .get(&ObjectName::new(Kind::Flag.as_str(), None, flag))
                 .await?;
         }
+        let mut items = Vec::new();
+        let mut enabled = Ok(());
         for (at, flag) in self.flags.iter().enumerate() {
-            if let Err(failure) = self.enable(context, flag).await
-                && !failure.is_finished()
-            {
+            enabled = match context.terminal.is_table() {
+                true => self.enable(context, flag).await,
+                false => self.enable_into(context, flag, &mut items).await,
+            };
+            if enabled.is_err() {
                 if let rest @ [_, ..] = &self.flags[at + 1..] {
                     context.terminal.note(shown(&format!(
                         "stopped at {flag}, so these stay as they are: {}",
                         rest.join(", ")
                     )));
                 }
-                return Err(failure);
+                break;
             }
         }
-        Ok(())
+        // Also after a failure, because the flags before it are on.
+        if !items.is_empty() {
+            context.terminal.value(&json!({"items": items}))?;
+        }
+        enabled
+    }
+
+    /// Adds the JSON of one flag to `items`, instead of printing it.
+    async fn enable_into(
+        &self,
+        context: &CliContext,
+        flag: &str,
+        items: &mut Vec<serde_json::Value>,
+    ) -> Result<(), Failure> {
+        let mut enable = Single::new(ops::EnableFlag::new(&self.scope.env, flag));
+        let submitted = submit(context, &self.why, &self.live, &mut enable).await?;
+        items.push(submitted.json());
+        match submitted.outcome {
+            Outcome::Written(written) => delivery::report(context, written.into_inner().delivery),
+            _ => Ok(()),
+        }
     }
 
     async fn enable(&self, context: &CliContext, flag: &str) -> Result<(), Failure> {
-        let scope = &self.scope;
-        let enable = ops::EnableFlag::new(&scope.env, flag);
-        let answer = send(
-            context,
-            enable,
-            &self
-                .why
-                .with_review(Review::Print { yes: self.yes })
-                .with_live(self.live.clone()),
-        )
-        .await?;
+        let environment = &self.scope.env;
+        let enable = ops::EnableFlag::new(environment, flag);
+        let Some(saved) = write::send(context, enable, &self.why, &self.live).await? else {
+            return Ok(());
+        };
         let state = context.terminal.paint("enabled", Paint::Good);
-        report(context, &scope.env, flag, &state, &answer)?;
+        report(context, environment, flag, &state, &saved)?;
         if context.terminal.is_table() {
-            serves(
-                context,
-                &scope.env,
-                flag,
-                answer.previous_version != Some(answer.version),
-            )
-            .await;
+            let was_off = saved.previous_version != Some(saved.version);
+            serves(context, environment, flag, was_off).await;
         }
         Ok(())
     }
@@ -143,7 +153,9 @@ impl DisableCommand {
     async fn disable(&self, context: &CliContext, flag: &str) -> Result<(), Failure> {
         let environment = &self.scope.env;
         let disable = ops::DisableFlag::new(environment, flag);
-        let answer = send(context, disable, &self.why).await?;
+        let Some(answer) = write::stop(context, disable, &self.why).await? else {
+            return Ok(());
+        };
         let reported = report(context, environment, flag, &self.state(context), &answer);
         let version = answer.change_version.unwrap_or(answer.version);
         self.follow_up(context, version, Some(flag)).await?;
@@ -179,7 +191,9 @@ impl DisableCommand {
         });
         let environment = &self.scope.env;
         let disable = ops::DisableFlags::new(environment, &selection);
-        let written = send(context, disable, &self.why).await?;
+        let Some(written) = write::stop(context, disable, &self.why).await? else {
+            return Ok(());
+        };
         let terminal = &context.terminal;
         if terminal.is_table() {
             for result in &written.results {
@@ -201,7 +215,7 @@ impl DisableCommand {
             terminal.value(&written.json())?;
         }
         let version = written.version;
-        let reported = delivery::report(context, written.into_inner().delivery);
+        let reported = delivery::report(context, written.delivery.clone());
         self.follow_up(context, version, None).await?;
         reported
     }
@@ -228,7 +242,7 @@ fn report(
     environment: &str,
     flag: &str,
     state: &str,
-    answer: &Response<Written>,
+    answer: &Saved<Written>,
 ) -> Result<(), Failure> {
     let place = shown(environment);
     write::report(context, flag, answer, |versions| match versions {

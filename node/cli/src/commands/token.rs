@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use pennon_client::admin::NewToken;
-use pennon_client::api::{ClientList, Expected, Object, ObjectName, Token, ops};
+use pennon_client::api::{ClientList, Expected, Object, ObjectName, Operation, Token, ops};
 use pennon_editing::findings::clients::{client_name, may_omit_absent};
 use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::Kind;
@@ -186,10 +186,8 @@ async fn create(command: CreateCommand, context: &CliContext) -> Result<(), Fail
         return registered.map_err(|failure| failure.with_places(option_of));
     }
     let name = ObjectName::new(Kind::Token.as_str(), None, token.id());
-    let created = command
-        .why
-        .write(context, &name, Some(&value), Expected::Absent)
-        .await;
+    let created =
+        write::put_expecting(context, &name, &value, Expected::Absent, &command.why).await;
     let created = created.map_err(|failure| failure.with_places(option_of));
     // The first one may have closed the cluster, and nobody else has it.
     if matches!(&created, Err(failure) if failure.exit() == Exit::OutcomeUnknown) {
@@ -200,7 +198,9 @@ async fn create(command: CreateCommand, context: &CliContext) -> Result<(), Fail
             token.id()
         ));
     }
-    let written = created?.into_inner();
+    let Some(written) = created? else {
+        return Ok(());
+    };
     if !context.terminal.is_table() {
         let mut shown = made(&token, &value);
         shown["version"] = json!(written.version);
@@ -219,7 +219,11 @@ async fn create(command: CreateCommand, context: &CliContext) -> Result<(), Fail
         );
     }
     // Only the token goes to stdout.
-    match written.delivery.filter(|delivery| !delivery.complete) {
+    match written
+        .delivery
+        .as_ref()
+        .filter(|delivery| !delivery.complete)
+    {
         Some(_) => Err(Failure::new(
             Exit::CheckFailed,
             "the token was created, but --ack timed out; see pennon cluster status",
@@ -303,10 +307,14 @@ async fn revoke(command: RevokeCommand, context: &CliContext) -> Result<(), Fail
     let name = ObjectName::new(Kind::Token.as_str(), None, &found.key);
     let expected = Expected::At(found.version);
     // Asked beside the write, because the revocation of a leaked token must not wait.
-    let revoked = command.why.write(context, &name, None, expected);
+    let revoked = write::stop(
+        context,
+        ops::DeleteObject::new(&name).expecting(expected),
+        &command.why,
+    );
     let (written, lists) = tokio::join!(revoked, client_lists(context, found));
     match lists {
-        _ if written.is_err() && !command.why.is_dry_run() => {}
+        _ if written.is_err() => {}
         Ok(lists) => {
             for note in user_notes(&found.key, &lists) {
                 context.terminal.note(shown(&note));
@@ -316,7 +324,9 @@ async fn revoke(command: RevokeCommand, context: &CliContext) -> Result<(), Fail
             .terminal
             .note("Could not list the clients that use it; see pennon clients."),
     }
-    let written = written?;
+    let Some(written) = written? else {
+        return Ok(());
+    };
     let was = described(&found.value);
     write::report(context, &found.key, &written, |(_, version)| {
         format!(

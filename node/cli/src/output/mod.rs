@@ -4,6 +4,6 @@ pub(crate) mod differ;
 pub(crate) mod markdown;
 pub mod replacement;
 pub(crate) mod results;
-pub(crate) mod review;
+pub mod review;
 pub mod terminal;
 pub mod warnings;

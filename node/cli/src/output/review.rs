@@ -1,13 +1,86 @@
 //! Draws the node's review of a write.
 
-use pennon_client::api::{FlagEffect, Movers, Preview};
+use pennon_client::api::{FlagEffect, LiveReview, Movers, ObjectDiff, Preview};
 use pennon_editing::present::movers::lines;
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Kind;
+use serde_json::{Value, json};
 
 use super::differ::print_diff;
 use super::terminal::{Paint, Terminal, object_name, shown};
 use super::warnings;
 use crate::failure::Failure;
+
+/// All that a command has learned about a write before making it.
+#[derive(Clone, Debug, Default)]
+pub struct Review {
+    pub preview: Preview,
+    pub live: Option<LiveReview>,
+}
+
+impl Review {
+    pub(crate) fn of(preview: Preview) -> Self {
+        let live = None;
+        Self { preview, live }
+    }
+
+    pub(crate) fn fingerprint(&self) -> Option<&str> {
+        self.preview.fingerprint.as_deref()
+    }
+
+    /// The whole review, for a command that has no other result.
+    pub(crate) fn json(&self) -> Value {
+        let mut preview = self.preview.clone();
+        preview.live.clone_from(&self.live);
+        json!(preview)
+    }
+
+    /// A result or an error, with the fields of the review that it lacks.
+    pub(crate) fn added_to(&self, mut document: Value) -> Value {
+        let Some(fields) = document.as_object_mut() else {
+            return document;
+        };
+        let preview = &self.preview;
+        let own = fields.get("warnings").cloned().unwrap_or(json!([]));
+        // A response has warnings in this form, and an error has none.
+        let mut warnings: Vec<Warning> = serde_json::from_value(own).unwrap_or_default();
+        let earlier = preview.warnings.iter();
+        let earlier = earlier.filter(|one| !warnings.iter().any(|own| says_the_same(one, own)));
+        warnings.extend(Vec::from_iter(earlier.cloned()));
+        if !warnings.is_empty() {
+            fields.insert("warnings".into(), json!(warnings));
+        }
+        let diffs = Vec::from_iter(preview.diffs.iter().filter(|diff| !has_secrets(diff)));
+        if !diffs.is_empty() {
+            fields.insert("diffs".into(), json!(diffs));
+        }
+        if let Some(movers) = &preview.movers {
+            fields.insert("movers".into(), json!(movers));
+        }
+        if let Some(live) = &self.live {
+            fields.insert("live".into(), json!(live));
+        }
+        document
+    }
+
+    /// Those warnings of a response that the review did not have.
+    pub fn unseen(&self, warnings: &[Warning]) -> Vec<Warning> {
+        let seen = &self.preview.warnings;
+        let mut unseen = warnings.to_vec();
+        unseen.retain(|new| !seen.iter().any(|old| says_the_same(old, new)));
+        unseen
+    }
+}
+
+/// A review of several objects names each before the message, where a response has a pointer.
+fn says_the_same(reviewed: &Warning, written: &Warning) -> bool {
+    reviewed.code == written.code && reviewed.message.ends_with(&written.message)
+}
+
+/// A webhook has a secret, which does not belong in the log of a job.
+fn has_secrets(diff: &ObjectDiff) -> bool {
+    diff.object.kind.parse().is_ok_and(Kind::is_operational)
+}
 
 pub(crate) fn print(terminal: &Terminal, preview: &Preview) -> Result<(), Failure> {
     print_sentence(terminal, preview.movers.as_ref())?;
@@ -26,10 +99,7 @@ pub(crate) fn print(terminal: &Terminal, preview: &Preview) -> Result<(), Failur
 pub(crate) fn print_aside(preview: &Preview) -> Result<(), Failure> {
     let mut preview = preview.clone();
     preview.summary = None;
-    // A webhook has a secret, which does not belong in the log of a job.
-    preview
-        .diffs
-        .retain(|diff| !diff.object.kind.parse().is_ok_and(Kind::is_operational));
+    preview.diffs.retain(|diff| !has_secrets(diff));
     print(&Terminal::aside(), &preview)
 }
 

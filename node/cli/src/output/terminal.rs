@@ -118,25 +118,6 @@ pub struct Joined<A, B> {
     pub rest: B,
 }
 
-/// Fields for the result or error that the command prints as JSON or YAML.
-static RESULT_FIELDS: std::sync::Mutex<BTreeMap<&str, Value>> =
-    std::sync::Mutex::new(BTreeMap::new());
-
-fn result_fields() -> std::sync::MutexGuard<'static, BTreeMap<&'static str, Value>> {
-    RESULT_FIELDS
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
-}
-
-/// For a step that many commands share, each of which prints a result of its own.
-pub(crate) fn add_to_result(name: &'static str, value: Value) {
-    result_fields().insert(name, value);
-}
-
-pub(crate) fn result_field<T: serde::de::DeserializeOwned>(name: &str) -> Option<T> {
-    T::deserialize(result_fields().get(name)?).ok()
-}
-
 /// Where a command writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Terminal {
@@ -168,7 +149,7 @@ impl Terminal {
     }
 
     /// For tables and text beside the result, on stderr.
-    pub(crate) fn aside() -> Terminal {
+    pub fn aside() -> Terminal {
         Terminal {
             format: Format::Table,
             colour: io::stderr().is_terminal() && may_colour(),
@@ -263,14 +244,6 @@ impl Terminal {
     }
 
     fn rendered(&self, value: &impl Serialize) -> String {
-        let rest = result_fields().clone();
-        match rest.is_empty() {
-            true => self.serialized(value),
-            false => self.serialized(&Joined { first: value, rest }),
-        }
-    }
-
-    fn serialized(&self, value: &impl Serialize) -> String {
         match self.format {
             Format::Yaml => serde_saphyr::to_string(value).unwrap_or_else(|_| pretty(value)),
             Format::Json | Format::Table => pretty(value),
@@ -293,7 +266,7 @@ impl Terminal {
                     _ => text,
                 });
             }
-            Format::Json | Format::Yaml => self.note(self.rendered(&failure.problem()).trim_end()),
+            Format::Json | Format::Yaml => self.note(self.rendered(&failure.document()).trim_end()),
         }
     }
 

@@ -1,7 +1,6 @@
 //! Shows the warnings of a write, and finds them in a configuration that was read whole.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
 use pennon_editing::lint::Objects;
 use pennon_evaluator::lint::Warning;
@@ -11,10 +10,9 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use crate::output::terminal::{Terminal, shown};
 use pennon_editing::compact::Compact;
 
-/// Prints warnings to stderr, each once: the response to a write repeats those of its review.
+/// Prints warnings to stderr, each once.
 pub fn report<'a>(terminal: &Terminal, warnings: impl IntoIterator<Item = &'a Warning>) {
-    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut printed = BTreeSet::new();
     for warning in warnings {
         let text = match warning.is(Code::Note) && warning.pointer.is_empty() {
             true => format!("note: {}", shown(&warning.message)),
@@ -26,8 +24,8 @@ pub fn report<'a>(terminal: &Terminal, warnings: impl IntoIterator<Item = &'a Wa
     }
 }
 
-/// Prints only what a write did to pending changes, projects, other flags and events, for a command that has printed its own review.
-pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning]) {
+/// Keeps only what a write did to pending changes, projects, other flags and events, for a command that has printed its own review.
+pub(crate) fn keep_consequences(warnings: &mut Vec<Warning>) {
     let codes = [
         Code::PendingChange,
         Code::NegatedPrerequisite,
@@ -36,8 +34,7 @@ pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning]) {
         Code::LeavesProject,
         Code::TurnsOn,
     ];
-    let is_wanted = |one: &&Warning| codes.iter().any(|code| one.is(*code));
-    report(terminal, warnings.iter().filter(is_wanted));
+    warnings.retain(|one| codes.iter().any(|code| one.is(*code)));
 }
 
 /// Prints the warnings that are not about a place in a written value.

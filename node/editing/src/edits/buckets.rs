@@ -1,7 +1,7 @@
 //! Gives a new or promoted split the buckets that its subjects have, so that raising a share takes it from nobody (E2).
 
 use pennon_evaluator::Code;
-use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rollout, Rule, Serve};
+use pennon_evaluator::document::{Document, Flag, Policy, Rollout, Rule, Serve};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
@@ -9,6 +9,7 @@ use pennon_raft_store::machine::Machine;
 use super::note;
 use super::percentages::Split;
 use crate::lint;
+use crate::present::audience::covers;
 use crate::reassignment::moved_percent;
 use crate::splits::plain_rules;
 
@@ -20,18 +21,6 @@ pub(crate) struct Layout<'a> {
     pub(crate) view: &'a Machine,
     pub(crate) object: &'a ObjectId,
     pub(crate) flag: &'a Flag,
-}
-
-/// Whether all subjects of `narrow` evidently match `wide`.
-fn covers(wide: &[Clause], narrow: &[Clause]) -> bool {
-    let implies = |one: &Clause, other: &Clause| {
-        let values = foldhash::HashSet::from_iter(&other.values);
-        let is_same_test =
-            one.attribute == other.attribute && one.op == other.op && !one.negate && !other.negate;
-        one == other || is_same_test && one.values.iter().all(|value| values.contains(value))
-    };
-    wide.iter()
-        .all(|clause| narrow.iter().any(|one| implies(one, clause)))
 }
 
 /// The split at a place with its rule, unless it is an experiment.

@@ -7,7 +7,7 @@ use pennon_evaluator::{Code, Op};
 use serde_json::Value;
 
 use super::values::GivenOptions;
-use super::{EditError, draft, invalid};
+use super::{EditError, draft, invalid, list, mistakes};
 use crate::present::sentence;
 
 #[derive(Clone, Debug, Default)]
@@ -27,21 +27,75 @@ pub(super) enum Replaced {
     Nothing,
 }
 
-/// A new condition accepts the common forms of times and versions, unless it says otherwise.
-pub(super) fn read(
-    field: &'static str,
+/// The conditions of a new rule or experiment.
+pub(crate) fn read_new(
     mut when: Vec<Value>,
     notes: &mut Vec<Warning>,
 ) -> Result<Vec<Clause>, EditError> {
-    notes.extend(draft::expand_clauses(&mut when).map_err(|why| why.in_field(field))?);
-    let read = |written: &Value| {
+    let clauses = read("when", &mut when, notes)?;
+    mistakes::check_together(&clauses).map_err(|why| why.in_field("when"))?;
+    Ok(clauses)
+}
+
+/// A new comparison accepts numbers as text and the common forms of times and versions, unless it says otherwise.
+fn read(
+    field: &'static str,
+    when: &mut [Value],
+    notes: &mut Vec<Warning>,
+) -> Result<Vec<Clause>, EditError> {
+    notes.extend(draft::expand_clauses(&mut *when).map_err(|why| why.in_field(field))?);
+    let mut clauses = Vec::new();
+    for written in when {
+        turn_around(written);
         let mut clause =
             Clause::from_json(written).map_err(|why| EditError::from(why).in_field(field))?;
-        clause.lenient |=
-            written.get("lenient").is_none() && (clause.op.is_temporal() || clause.op.is_semver());
-        Ok(clause)
+        let op = clause.op;
+        if written.get("lenient").is_none() {
+            clause.lenient = op.is_numeric() || op.is_temporal() || op.is_semver();
+        }
+        clauses.push(clause);
+    }
+    Ok(clauses)
+}
+
+/// Writes a negated comparison as its opposite. `not lt 18` would also match a value that is no number, and `gte 18` does not.
+pub(super) fn turn_around(written: &mut Value) {
+    // With several bounds, a comparison matches any of them, and its negation none.
+    if written["negate"] != true || list(&written["values"]).len() != 1 {
+        return;
+    }
+    let opposite = match written["op"].as_str().and_then(Op::named) {
+        Some(Op::Lt) => Op::Gte,
+        Some(Op::Lte) => Op::Gt,
+        Some(Op::Gt) => Op::Lte,
+        Some(Op::Gte) => Op::Lt,
+        Some(Op::SemverLt) => Op::SemverGte,
+        Some(Op::SemverLte) => Op::SemverGt,
+        Some(Op::SemverGt) => Op::SemverLte,
+        Some(Op::SemverGte) => Op::SemverLt,
+        Some(Op::Before) => Op::After,
+        Some(Op::After) => Op::Before,
+        _ => return,
     };
-    when.iter().map(read).collect()
+    written["op"] = opposite.to_string().into();
+    if opposite.is_temporal() {
+        written["inclusive"] = (written["inclusive"] != true).into();
+    }
+    if let Some(fields) = written.as_object_mut() {
+        fields.shift_remove("negate");
+    }
+}
+
+/// Whether two rules have the same conditions, in any order. An earlier release stored number conditions as strict.
+pub(super) fn are_same(one: &[Clause], other: &[Clause]) -> bool {
+    let has = |all: &[Clause], clause: &Clause| {
+        all.iter().any(|candidate| {
+            let mut candidate = candidate.clone();
+            candidate.lenient = clause.lenient;
+            candidate == *clause
+        })
+    };
+    one.iter().all(|clause| has(other, clause)) && other.iter().all(|clause| has(one, clause))
 }
 
 impl Conditions {
@@ -50,7 +104,7 @@ impl Conditions {
         given: &mut TargetingEdit,
         notes: &mut Vec<Warning>,
     ) -> Result<Option<Self>, EditError> {
-        let (field, replaces, written) =
+        let (field, replaces, mut written) =
             match (given.when.take(), given.conditions.take(), given.and.take()) {
                 (None, None, None) => return Ok(None),
                 (Some(all), None, None) => ("when", Replaced::All, all),
@@ -62,14 +116,26 @@ impl Conditions {
                     ));
                 }
             };
+        let clauses = read(field, &mut written, notes)?;
         Ok(Some(Self {
             options: GivenOptions::of(&written),
-            clauses: read(field, written, notes)?,
+            clauses,
             replaces,
         }))
     }
 
-    pub(super) fn apply(mut self, when: &mut Vec<Clause>) -> Result<Vec<Warning>, EditError> {
+    pub(super) fn apply(self, when: &mut Vec<Clause>) -> Result<Vec<Warning>, EditError> {
+        let field = match self.replaces {
+            Replaced::All => "when",
+            Replaced::SameAttribute => "conditions",
+            Replaced::Nothing => "and",
+        };
+        let warnings = self.replace(when)?;
+        mistakes::check_together(when).map_err(|why| why.in_field(field))?;
+        Ok(warnings)
+    }
+
+    fn replace(mut self, when: &mut Vec<Clause>) -> Result<Vec<Warning>, EditError> {
         if self.replaces == Replaced::Nothing {
             self.clauses.retain(|new| !when.contains(new));
             when.append(&mut self.clauses);
@@ -149,7 +215,7 @@ mod tests {
             Clause::new(
                 Some(words[0]),
                 Op::named(words[1]).unwrap(),
-                vec![words[2].into()],
+                vec![words[2].parse().unwrap_or(words[2].into())],
             )
         };
         text.split(", ").map(clause).collect()

@@ -7,7 +7,9 @@ use pennon_raft_store::machine::Machine;
 
 use super::EditError;
 use super::percentages::Split;
-use super::targeting::{Choice, Edit, Targeting, find_rule, insertion_point, refuse};
+use super::targeting::{
+    Choice, Edit, Targeting, block_point, find_rule, insertion_point, is_block, refuse,
+};
 use crate::managed::Owners;
 use crate::stored;
 
@@ -33,7 +35,11 @@ impl Targeting {
         let free = || (0..rules.len()).filter(|at| self.owners.of_rule(&rules[*at]).is_none());
         let named = free().find(|at| source.id.is_some() && rules[*at].id == source.id);
         let replaced = named.or_else(|| free().find(|at| rules[*at].when == source.when));
-        let at = replaced.unwrap_or_else(|| insertion_point(rules, &self.owners));
+        let at = match replaced {
+            Some(at) => at,
+            None if is_block(&source, &self.flag) => block_point(rules, &self.flag),
+            None => insertion_point(rules, &self.owners),
+        };
         // Only the percentages are copied, so that the subjects who have the variant here keep it (E2).
         let serve = match source.serve.variant() {
             Some(variant) => Choice::Variant(variant.into()),
@@ -47,20 +53,19 @@ impl Targeting {
                 })
             }
         };
-        let notes = self.apply(match replaced {
-            Some(at) => Edit::ChangeRule {
+        let mut notes = Vec::new();
+        if replaced.is_some() {
+            notes = self.apply(Edit::ChangeRule {
                 rule: self.policy.rules[at].name(at),
                 id: source.id,
                 when: None,
                 serve: Some(serve),
-            },
-            None => Edit::AddRule {
-                id: source.id,
-                when: Vec::new(),
-                serve,
-                position: Some(at + 1),
-            },
-        })?;
+            })?;
+        } else {
+            let mut rule = Rule::new(Vec::new(), self.serve(serve)?);
+            rule.id = source.id;
+            self.add(rule, at + 1)?;
+        }
         let copy = &mut self.policy.rules[at];
         copy.when = source.when;
         if let (Serve::Rollout(own), Some(split)) = (&mut copy.serve, source.serve.rollout()) {

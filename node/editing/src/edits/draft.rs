@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::buckets::Place;
 use super::percentages::{self, Split};
-use super::{EditError, invalid, list, values};
+use super::{EditError, conditions, invalid, list, mistakes, values};
 
 fn items<'a>(object: &'a mut Value, name: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
     object
@@ -21,10 +21,20 @@ fn items<'a>(object: &'a mut Value, name: &str) -> impl Iterator<Item = &'a mut 
 
 /// Reads the typed values in a policy or a segment.
 pub(crate) fn expand_values(draft: &mut Value) -> Result<Vec<Warning>, EditError> {
-    expand_clauses(items(draft, "rules").flat_map(|rule| items(rule, "when")))
+    let mut notes = Vec::new();
+    for rule in items(draft, "rules") {
+        let is_typed = items(rule, "when").any(|clause| clause["values"].is_string());
+        notes.extend(expand_clauses(items(rule, "when"))?);
+        // A stored rule that this draft does not edit must not stop it.
+        if is_typed {
+            let when = list(&rule["when"]).iter().flat_map(Clause::from_json);
+            mistakes::check_together(&Vec::from_iter(when))?;
+        }
+    }
+    Ok(notes)
 }
 
-pub(crate) fn expand_clauses<'a>(
+pub(super) fn expand_clauses<'a>(
     clauses: impl IntoIterator<Item = &'a mut Value>,
 ) -> Result<Vec<Warning>, EditError> {
     let mut notes = Vec::new();
@@ -32,21 +42,35 @@ pub(crate) fn expand_clauses<'a>(
         let op = written["op"].as_str().and_then(Op::named);
         if let (Some(op), Some(text)) = (op, written["values"].as_str()) {
             let mut clause = Clause::new(written["attribute"].as_str(), op, Vec::new());
+            clause.negate = written["negate"] == true;
             notes.extend(values::fill(&mut clause, text)?);
             written["values"] = clause.values.into();
+            conditions::turn_around(written);
         }
     }
     Ok(notes)
 }
 
-/// Removes the marks of the rules that the node is to place, and returns their indexes.
-pub(super) fn take_unplaced(draft: &mut Value) -> Vec<usize> {
-    let marked = items(draft, "rules")
-        .enumerate()
-        .filter(|(_, rule)| rule["position"] == "auto");
-    marked
-        .filter_map(|(at, rule)| rule.as_object_mut()?.shift_remove("position").map(|_| at))
-        .collect()
+/// A rule that the node is to place.
+pub(super) struct Unplaced {
+    pub(super) at: usize,
+    /// Whether it names one variant. Percentages can come to the same, but are placed differently.
+    pub(super) names_variant: bool,
+}
+
+/// Removes the marks of those rules.
+pub(super) fn take_unplaced(draft: &mut Value) -> Vec<Unplaced> {
+    let mut unplaced = Vec::new();
+    for (at, rule) in items(draft, "rules").enumerate() {
+        let names_variant = rule["serve"].get("percentages").is_none();
+        if let Some(fields) = rule.as_object_mut()
+            && fields.get("position").is_some_and(|mark| mark == "auto")
+        {
+            fields.shift_remove("position");
+            unplaced.push(Unplaced { at, names_variant });
+        }
+    }
+    unplaced
 }
 
 /// Lays out the percentages in the policy of flag `key`, and returns where the splits are new and have no salt of the

@@ -14,6 +14,7 @@ mod reach;
 mod releases;
 mod safety;
 mod tokens;
+mod wishes;
 mod world;
 
 use std::collections::BTreeMap;

@@ -14,6 +14,7 @@ pub mod ids;
 pub mod import;
 #[cfg(test)]
 mod journey;
+mod mistakes;
 pub(crate) mod notes;
 pub mod percentages;
 mod promote;

@@ -28,24 +28,6 @@ pub(super) fn salts(key: &str, taken: BTreeSet<String>) -> impl Iterator<Item = 
     all.filter(move |salt| !taken.contains(salt))
 }
 
-/// The variant that takes up what the named percentages leave.
-///
-/// It is the off variant, unless that is the caller's default and nobody gets it yet: with `true` in the code, moving
-/// subjects there would not take the feature from them.
-pub(super) fn rest_variant<'a>(serve: &'a Serve, flag: &'a Flag) -> &'a str {
-    let off = flag.off_variant.as_str();
-    let served = serve.percentages();
-    if !flag.is_caller_default(off) || served.contains_key(off) {
-        return off;
-    }
-    if flag.control_variant() != off {
-        return flag.control_variant();
-    }
-    let fallback = serve.rollout().and_then(|one| one.if_missing.as_deref());
-    let fallback = fallback.filter(|name| served.contains_key(name));
-    serve.variant().or(fallback).unwrap_or(off)
-}
-
 impl Split {
     /// The serve with these percentages. `salt` is used if it was no rollout yet.
     pub(super) fn apply(
@@ -71,6 +53,21 @@ impl Split {
         }
     }
 
+    /// The same with a percentage for each variant that would have one in `serve`.
+    pub(super) fn completed(self, serve: &Serve, flag: &Flag) -> Result<Self, EditError> {
+        if self.percentages.is_empty() {
+            return Ok(self);
+        }
+        let mut percentages = BTreeMap::new();
+        for (name, percent) in self.complete(serve, flag)? {
+            percentages.insert(name.to_owned(), percent);
+        }
+        Ok(Self {
+            percentages,
+            ..self
+        })
+    }
+
     /// As [`Split::apply`]. Everything but the weights is taken from `rollout`.
     pub(super) fn lay_out(
         &self,
@@ -79,7 +76,7 @@ impl Split {
         flag: &Flag,
         salt: Option<String>,
     ) -> Result<Serve, EditError> {
-        let off = rest_variant(before, flag);
+        let off = flag.control_variant();
         let has_fixed_total = rollout.bucketing.has_fixed_total();
         let old = Some(before.ranges())
             .filter(|old| !old.is_empty())
@@ -92,12 +89,18 @@ impl Split {
                 .max(1),
         };
         let old = scaled(&old, factor);
-        let wanted = self.buckets(self.complete(before, flag)?, total(&old))?;
+        let percentages = self.complete(before, flag)?;
+        let wanted = self.buckets(percentages, total(&old))?;
         // With the rest at the end, ramping down returns to the same subjects.
+        let is_named = |variant| {
+            self.percentages
+                .keys()
+                .any(|one| meant(flag, one) == variant)
+        };
         let rest = old
             .last()
             .map(|last| last.0)
-            .filter(|last| old.len() > 1 || *last == off);
+            .filter(|last| old.len() > 1 || flag.is_off(last) || !is_named(*last));
         let mut new = match rollout.experiment {
             Some(_) => rebalanced_in_proportion(&old, &wanted, rest),
             None => rebalanced(&old, &wanted, rest),
@@ -108,7 +111,10 @@ impl Split {
                 return Ok(rollout.into());
             }
             (Some(_), _) => {}
-            (None, [(only, _)]) => return Ok(Serve::Variant((*only).into())),
+            // Only a split can keep an attribute for the next percentage.
+            (None, [(only, _)]) if rollout.bucketing.bucket_by.is_empty() => {
+                return Ok(Serve::Variant((*only).into()));
+            }
             (None, _) => rollout.bucketing.salt = rollout.bucketing.salt.or(salt),
         }
         let is_dropped =
@@ -168,7 +174,8 @@ impl Split {
         Ok(ranges)
     }
 
-    /// All percentages. The [`rest_variant`] takes up the difference if it can; else the others do, in proportion.
+    /// All percentages. The off variant takes the difference if it has a share, and otherwise the unnamed variants that
+    /// have one do, in proportion. So nobody loses a variant that the edit does not name while another could take them.
     fn complete<'a>(
         &'a self,
         serve: &'a Serve,
@@ -196,35 +203,48 @@ impl Split {
             others.remove(name);
         }
         let rest = 100.0 - all.values().sum::<f64>();
-        let had = others.values().sum::<f64>();
-        let can_grow = |name: &&str| !flag.is_caller_default(name) || others.contains_key(name);
-        let unnamed = known.into_iter().filter(|name| !all.contains_key(name));
-        let unnamed = Vec::from_iter(unnamed.filter(can_grow));
-        let buffer = unnamed
-            .iter()
-            .find(|name| rest_variant(serve, flag) == **name || unnamed.len() == 1);
-        match buffer.map(|name| (*name, rest - had + others.get(name).unwrap_or(&0.0))) {
-            _ if rest.abs() < 1e-6 => {}
-            Some((name, left)) if left >= 0.0 => {
-                all.extend(others.into_iter().chain([(name, left)]))
-            }
-            _ if rest > 0.0 && had > 0.0 => all.extend(
-                others
-                    .into_iter()
-                    .map(|(name, share)| (name, share * rest / had)),
-            ),
-            _ if rest > 0.0 && !unnamed.is_empty() => {
-                return Err(invalid(format!(
-                    "no variant is given for the other {}%; add a percentage for one of: {}",
-                    rounded(rest),
-                    unnamed.join(", ")
-                )));
-            }
-            _ => {
-                let sum = rounded(100.0 - rest);
-                return Err(invalid(format!("the percentages add up to {sum}, not 100")));
-            }
+        if rest.abs() < 1e-6 {
+            return Ok(all);
         }
+        let wrong_sum = || {
+            let sum = rounded(100.0 - rest);
+            invalid(format!("the percentages add up to {sum}, not 100"))
+        };
+        if rest < 0.0 {
+            return Err(wrong_sum());
+        }
+        let had = others.values().sum::<f64>();
+        // In an experiment the off variant is the control, which must stay comparable with the others.
+        let is_experiment = serve.rollout().is_some_and(|one| one.experiment.is_some());
+        let off = others.iter_mut().find(|(name, _)| flag.is_off(name));
+        if let Some((_, share)) = off.filter(|_| !is_experiment)
+            && *share + rest - had >= 0.0
+        {
+            *share += rest - had;
+            all.extend(others);
+            return Ok(all);
+        }
+        if had > 0.0 {
+            let scaled = |(name, share)| (name, share * rest / had);
+            all.extend(others.into_iter().map(scaled));
+            return Ok(all);
+        }
+        // Nobody is moved to the caller's default: with `true` in the code, that would not take the feature from them.
+        let mut unnamed = known;
+        unnamed.retain(|name| !all.contains_key(name) && !flag.is_caller_default(name));
+        let taker = match unnamed[..] {
+            [] => return Err(wrong_sum()),
+            [only] => Some(only),
+            _ => unnamed.iter().copied().find(|name| flag.is_off(name)),
+        };
+        let taker = taker.ok_or_else(|| {
+            invalid(format!(
+                "no variant is given for the other {}%; add a percentage for one of: {}",
+                rounded(rest),
+                unnamed.join(", ")
+            ))
+        })?;
+        all.insert(taker, rest);
         Ok(all)
     }
 }
@@ -287,6 +307,45 @@ mod tests {
             json!([]),
         ] {
             assert!(roll(&serve, &bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn the_off_variant_takes_the_difference_only_if_it_has_a_share_or_nothing_else_is_left() {
+        let split = |weights: &[(&str, u32)]| Serve::from(Rollout::new(weights.iter().copied()));
+        for (before, given, expected) in [
+            (
+                vec![("a", 1)],
+                json!({"b": 10}),
+                json!({"a": 90., "b": 10.}),
+            ),
+            (
+                vec![("b", 1), ("a", 9)],
+                json!({"b": 0}),
+                json!({"a": 100.}),
+            ),
+            (
+                vec![("a", 1), ("b", 1)],
+                json!({"b": 40}),
+                json!({"a": 60., "b": 40.}),
+            ),
+            (
+                vec![("a", 1)],
+                json!({"a": 10}),
+                json!({"a": 10., "off": 90.}),
+            ),
+            (
+                vec![("a", 1), ("off", 1)],
+                json!({"b": 10}),
+                json!({"a": 50., "b": 10., "off": 40.}),
+            ),
+        ] {
+            let after = roll(&split(&before), &given).unwrap();
+            assert_eq!(
+                json!(after.percentages()),
+                expected,
+                "{given} on {before:?}"
+            );
         }
     }
 

@@ -191,11 +191,12 @@ fn copy_segments(
                 edited.notes.push(note(format!("{differs} and is kept")));
                 continue;
             }
-            (Some("overwrite"), _) | (None, None) => {
+            (Some("overwrite"), _) => {
                 edited
                     .notes
                     .push(note(format!("{differs} and is overwritten")));
             }
+            (None, None) => return Err(EditError::SegmentDiffers(differs)),
             (None, Some(other)) => {
                 let why = format!("{differs}, where flag {other} also uses it");
                 return Err(EditError::SegmentDiffers(why));

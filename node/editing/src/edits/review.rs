@@ -18,9 +18,11 @@ use pennon_evaluator::{
 };
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::machine::{Machine, MachineView};
+use pennon_raft_store::merge::merge_overwriting;
 use pennon_raft_store::plan::{
-    Lift, Operation, Request, RequestedWrite, RuleShare, lifted, merge_edit,
+    Lift, Operation, Request, RequestedWrite, RuleShare, lifted, merge_edit, scheduled_removals,
 };
+use pennon_raft_store::values::PendingAction;
 use serde_json::{Value, json};
 
 pub use self::deferred::Deferral;
@@ -62,7 +64,7 @@ pub struct Editor {
 struct Intent {
     /// All are meant to turn their flag on.
     enables: bool,
-    /// One replaces whole values, and so may change an off value that its author has not looked at.
+    /// One settles a conflict, and so may change an off value that its author has not looked at.
     overwrites: bool,
 }
 
@@ -194,6 +196,7 @@ impl Editor {
             visibility::spell_out(&mut value);
         }
         if overwrites {
+            value = merge_overwriting(&base, &value, &stored);
             base = stored.clone();
         }
         let mut value = self.merged(&object, &base, &value)?;
@@ -297,7 +300,8 @@ impl Editor {
         }
         // A change that waits adds or removes its keys, whatever the segment has by then. Only a put can set a project.
         let (change, write) = members_change(&object, &edit);
-        if self.deferral.waits() && moves_to.is_none() {
+        // The leader also needs the keys that are members already, to take them out of a scheduled removal.
+        if (self.deferral.waits() || self.is_being_removed(&object, &edit)) && moves_to.is_none() {
             let preview = build!(api::Preview {
                 warnings: notes,
                 changes: vec![change]
@@ -320,6 +324,15 @@ impl Editor {
             preview.changes = vec![change];
         }
         Ok(preview)
+    }
+
+    /// Whether an edit adds a subject whose removal is scheduled.
+    fn is_being_removed(&self, segment: &ObjectId, edit: &MemberEdit) -> bool {
+        edit.action == MemberAction::Add
+            && self.view.pending_on(segment).any(|(_, change)| {
+                let removed = scheduled_removals(&self.view, change, segment);
+                edit.ids.iter().any(|id| removed.contains(id))
+            })
     }
 
     fn is_large_segment(&self, object: &ObjectId) -> bool {
@@ -439,7 +452,18 @@ impl Editor {
     /// With `base`, the change set lifts no later kill switch.
     fn review_as(
         &self,
+        edited: Edited,
+        naming: Naming,
+        base: Option<u64>,
+    ) -> Result<api::Preview, EditError> {
+        self.review_with(edited, Vec::new(), naming, base)
+    }
+
+    /// The same for a change set that also acts on pending changes.
+    fn review_with(
+        &self,
         Edited { values, notes }: Edited,
+        actions: Vec<RequestedWrite>,
         naming: Naming,
         base: Option<u64>,
     ) -> Result<api::Preview, EditError> {
@@ -449,7 +473,7 @@ impl Editor {
             warnings: notes,
             base
         });
-        if values.is_empty() {
+        if values.is_empty() && actions.is_empty() {
             preview
                 .warnings
                 .extend(self.deferral.at_ms.map(|_| nothing_scheduled()));
@@ -479,6 +503,8 @@ impl Editor {
             preview.changes.push(change);
             writes.push(write);
         }
+        preview.changes.extend(actions.iter().map(action_change));
+        writes.extend(actions);
         self.complete(preview, writes, naming)
     }
 
@@ -539,6 +565,22 @@ fn members_change(object: &ObjectId, edit: &MemberEdit) -> (Value, RequestedWrit
         change,
         RequestedWrite::new(object.clone(), operation, Expected::Any),
     )
+}
+
+/// An action on a pending change as an item of the change set.
+fn action_change(write: &RequestedWrite) -> Value {
+    let mut change = json!(named(&write.object));
+    match &write.operation {
+        Operation::Pending(action) if let PendingAction::Spare(spared) = &**action => {
+            change["op"] = "spare".into();
+            change["value"] = json!(spared);
+        }
+        other => {
+            debug_assert!(other.is_stop());
+            change["op"] = "cancel".into();
+        }
+    }
+    change
 }
 
 fn about(object: &ObjectId, mut warning: Warning) -> Warning {

@@ -8,13 +8,13 @@ use pennon_evaluator::document::{Clause, Flag, Policy, Prerequisite, Rollout, Ru
 use pennon_evaluator::lint::Warning;
 
 use super::buckets::Place;
-use super::conditions::Conditions;
+use super::conditions::{self, Conditions};
 use super::percentages::{self, Split};
 use super::{EditError, note};
 use crate::managed::{Owner, Owners};
 use crate::present::words;
 use crate::present::words::meant;
-use crate::rollouts;
+use crate::{rollouts, splits};
 
 /// A rule is named by its id or by its position. Positions count from 1.
 #[derive(Clone, Debug)]
@@ -79,10 +79,31 @@ pub fn initial_policy(flag: &Flag) -> Policy {
     Policy::serving(&flag.off_variant, false)
 }
 
-/// Where a new rule belongs: after the other targeted rules, and before any that is managed or has no clauses.
+/// Where a new rule belongs: after the ordinary rules with conditions, and before those that take whoever is left.
 pub(super) fn insertion_point(rules: &[Rule], owners: &Owners) -> usize {
-    let is_general = |rule: &Rule| rule.when.is_empty() || owners.of_rule(rule).is_some();
-    rules.iter().position(is_general).unwrap_or(rules.len())
+    let end = rules.iter().position(Rule::matches_everyone);
+    let reachable = &rules[..end.unwrap_or(rules.len())];
+    let is_ordinary = |rule: &Rule| !rule.when.is_empty() && owners.of_rule(rule).is_none();
+    reachable
+        .iter()
+        .rposition(is_ordinary)
+        .map_or(0, |at| at + 1)
+}
+
+/// Whether a rule takes the flag from the subjects that its conditions select.
+pub(super) fn is_block(rule: &Rule, flag: &Flag) -> bool {
+    let mut served = rule.serve.percentages().into_keys();
+    !rule.when.is_empty() && rule.experiment().is_none() && served.all(|name| flag.is_off(name))
+}
+
+/// Where a new block belongs: before any rule that could give its subjects the flag.
+pub(super) fn block_point(rules: &[Rule], flag: &Flag) -> usize {
+    rules.iter().take_while(|rule| is_block(rule, flag)).count()
+}
+
+/// The note on a rule that is added again.
+pub(super) fn already_has(at: usize) -> Warning {
+    note(format!("rule {} is the same, so none is added", at + 1))
 }
 
 /// A plain split with the percentages of a rule that a rollout left. Within a layer, it has other subjects.
@@ -109,12 +130,17 @@ impl Targeting {
                 serve,
                 position,
             } => {
+                let names_variant = matches!(serve, Choice::Variant(_));
                 let mut rule = Rule::new(when, self.serve(serve)?);
                 rule.id = id;
-                let last = insertion_point(&self.policy.rules, &self.owners) + 1;
-                let position = position.unwrap_or(last);
-                insert(&mut self.policy.rules, rule, position)?;
-                self.new_split = Some(Some(position - 1));
+                if let Some(at) = self.find_equal(&rule) {
+                    return Ok(vec![already_has(at)]);
+                }
+                let usual = match names_variant && is_block(&rule, &self.flag) {
+                    true => block_point(&self.policy.rules, &self.flag),
+                    false => insertion_point(&self.policy.rules, &self.owners),
+                };
+                self.add(rule, position.unwrap_or(usual + 1))?;
             }
             Edit::ChangeRule {
                 rule,
@@ -207,29 +233,51 @@ impl Targeting {
         percentages::salts(&self.key, taken.collect()).next()
     }
 
-    fn serve(&self, choice: Choice) -> Result<Serve, EditError> {
-        match choice {
-            Choice::Variant(text) => Ok(Serve::Variant(meant(&self.flag, &text).into())),
-            Choice::Split(split) => {
-                let rest = percentages::rest_variant(&self.policy.default, &self.flag);
-                let mut start = Serve::Variant(rest.into());
-                // Nobody is moved to the caller's default, so the variants of the default split take up the difference.
-                if let Some(default) = self.policy.default.rollout()
-                    && self.flag.is_caller_default(rest)
-                    && default.ranges().iter().all(|(name, _)| *name != rest)
-                {
-                    let mut shares = build!(Rollout {
-                        weights: default.weights.clone()
-                    });
-                    shares.bucketing.salt = self.unused_salt();
-                    let shares = Serve::from(shares);
-                    if split.apply(&shares, &self.flag, None).is_ok() {
-                        start = shares;
-                    }
-                }
-                split.apply(&start, &self.flag, self.unused_salt())
-            }
+    pub(super) fn add(&mut self, rule: Rule, position: usize) -> Result<(), EditError> {
+        insert(&mut self.policy.rules, rule, position)?;
+        self.new_split = Some(Some(position - 1));
+        Ok(())
+    }
+
+    /// The ordinary rule that has the conditions and the result of a new one, and its id if it has one.
+    fn find_equal(&self, new: &Rule) -> Option<usize> {
+        // The buckets of a split are laid out later.
+        let result = |rule: &Rule| {
+            let shares = rule.serve.percentages().into_iter();
+            let shares = shares.map(|(name, percent)| (name.to_owned(), words::rounded(percent)));
+            let attribute = rule.serve.rollout().map(|one| one.bucketing.attribute());
+            (Vec::from_iter(shares), attribute.map(String::from))
+        };
+        self.policy.rules.iter().position(|rule| {
+            self.owners.of_rule(rule).is_none()
+                && (new.id.is_none() || new.id == rule.id)
+                && conditions::are_same(&rule.when, &new.when)
+                && result(rule) == result(new)
+        })
+    }
+
+    /// What a new rule serves. The subjects that its percentages leave keep the shares that they have without it.
+    pub(super) fn serve(&self, choice: Choice) -> Result<Serve, EditError> {
+        let split = match choice {
+            Choice::Variant(text) => return Ok(Serve::Variant(meant(&self.flag, &text).into())),
+            Choice::Split(split) => split,
+        };
+        let mut rules = self.policy.rules.iter();
+        let general =
+            rules.find(|rule| rule.matches_everyone() && self.owners.of_rule(rule).is_none());
+        let general = general.map_or(&self.policy.default, |rule| &rule.serve);
+        let split = split.completed(general, &self.flag)?;
+        let nobody = Serve::Variant(self.flag.control_variant().into());
+        self.split(&nobody, &split, self.unused_salt())
+    }
+
+    /// A serve with other percentages. If it was no split yet, it gets this salt, and the attribute that the flag splits by.
+    fn split(&self, old: &Serve, split: &Split, salt: Option<String>) -> Result<Serve, EditError> {
+        let mut new = split.apply(old, &self.flag, salt)?;
+        if let (Serve::Variant(_), Serve::Rollout(rollout)) = (old, &mut new) {
+            rollout.bucketing.bucket_by = splits::for_new(&self.policy, split.bucket_by.as_deref());
         }
+        Ok(new)
     }
 
     /// An experiment may get other weights, which begins a new phase.
@@ -238,7 +286,7 @@ impl Targeting {
         let rollout = self.owners.of_rule(rule).filter(|owner| owner.is_rollout());
         refuse(format!("rule {}", at + 1), rollout)?;
         self.new_split = rule.serve.variant().map(|_| Some(at));
-        self.policy.rules[at].serve = split.apply(&rule.serve, &self.flag, self.unused_salt())?;
+        self.policy.rules[at].serve = self.split(&rule.serve, split, self.unused_salt())?;
         Ok(())
     }
 
@@ -270,7 +318,7 @@ impl Targeting {
             self.continue_split(kept, split)?;
         } else {
             self.new_split = self.policy.default.variant().map(|_| None);
-            self.policy.default = split.apply(&self.policy.default, &self.flag, salt)?;
+            self.policy.default = self.split(&self.policy.default, split, salt)?;
         }
         let mut notes = Vec::new();
         for (rule, position) in untouched.iter().zip(1..) {
@@ -316,10 +364,17 @@ impl Targeting {
     }
 
     fn target(&mut self, subjects: &[String], variant: Option<String>) {
-        let given = BTreeSet::from_iter(subjects);
+        let mut given = BTreeSet::from_iter(subjects);
         let targets = &mut self.policy.targets;
-        for target in targets.iter_mut() {
+        let is_wanted = |target: &Target| Some(&target.variant) == variant.as_ref();
+        for target in targets.iter_mut().filter(|one| !is_wanted(one)) {
             target.subjects.retain(|key| !given.contains(key));
+        }
+        // Those that have the variant keep their place, so that a repeat changes nothing.
+        for target in targets.iter().filter(|one| is_wanted(one)) {
+            for key in &target.subjects {
+                given.remove(key);
+            }
         }
         if let Some(variant) = variant {
             let subjects = Vec::from_iter(given.into_iter().cloned());

@@ -103,11 +103,7 @@ impl PolicyEdits {
         let edit = match op.as_str() {
             "add_rule" => Edit::AddRule {
                 id: given.id.take(),
-                when: conditions::read(
-                    "when",
-                    required(&mut given.when, "when")?,
-                    &mut self.notes,
-                )?,
+                when: conditions::read_new(required(&mut given.when, "when")?, &mut self.notes)?,
                 serve: self
                     .choice(&mut given)?
                     .ok_or_else(|| invalid("give a variant or percentages"))?,

@@ -5,7 +5,7 @@ use pennon_evaluator::document::Clause;
 use pennon_evaluator::lint::Warning;
 use serde_json::{Number, Value};
 
-use super::{EditError, invalid, note};
+use super::{EditError, invalid, mistakes, note};
 
 /// Gives a clause its values, typed by its operator. Returns a note if a number loses digits.
 pub fn fill(clause: &mut Clause, text: &str) -> Result<Option<Warning>, EditError> {
@@ -13,7 +13,11 @@ pub fn fill(clause: &mut Clause, text: &str) -> Result<Option<Warning>, EditErro
     let words = words(text, op == Op::Matches)?;
     match &words[..] {
         [] if op != Op::Exists => return Err(invalid(format!("the operator {op} needs a value"))),
-        [(word, _)] if op.is_numeric() => return fill_number(clause, word),
+        [(word, _)] if op.is_numeric() => {
+            let note = fill_number(clause, word)?;
+            mistakes::check_typed(clause, &[])?;
+            return Ok(note);
+        }
         _ if op.is_numeric() => {
             return Err(invalid(format!(
                 "{op} takes one number, written without commas"
@@ -21,7 +25,11 @@ pub fn fill(clause: &mut Clause, text: &str) -> Result<Option<Warning>, EditErro
         }
         _ => {}
     }
+    let mut unquoted = Vec::new();
     for (word, is_quoted) in words {
+        if !is_quoted {
+            unquoted.push(word.clone());
+        }
         match typed(&word) {
             Some(typed) if op.is_temporal() => clause.values.push(typed),
             // Applications may pass either type.
@@ -31,16 +39,17 @@ pub fn fill(clause: &mut Clause, text: &str) -> Result<Option<Warning>, EditErro
             _ => clause.values.push(word.into()),
         }
     }
+    mistakes::check_typed(clause, &unquoted)?;
     Ok(None)
 }
 
-/// The number or boolean that is written exactly like this.
+/// The number that is written exactly like this, or the boolean, which Python writes as `True`.
 fn typed(word: &str) -> Option<Value> {
     let is_exact = |number: &Number| {
         number.to_string() == word && number.as_f64().is_some_and(|number| number.abs() < 9e15)
     };
     let number = word.parse().ok().filter(is_exact).map(Value::Number);
-    number.or(word.parse().ok().map(Value::Bool))
+    number.or(word.to_ascii_lowercase().parse().ok().map(Value::Bool))
 }
 
 fn fill_number(clause: &mut Clause, word: &str) -> Result<Option<Warning>, EditError> {
@@ -113,8 +122,8 @@ impl GivenOptions {
                 continue;
             };
             let op = clause.op;
-            let is_alike =
-                op.is_temporal() == old.op.is_temporal() && op.is_semver() == old.op.is_semver();
+            let family = |op: Op| (op.is_numeric(), op.is_temporal(), op.is_semver());
+            let is_alike = family(op) == family(old.op);
             let keep = |name: &str, option: &mut bool, value: bool| {
                 if self
                     .0

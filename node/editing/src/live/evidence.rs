@@ -1,4 +1,4 @@
-//! A gate that stops a change only on evidence. A service that gives none stops nothing.
+//! The part of the gate that stops a change on evidence. A service that gives none stops nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,11 @@ use super::gate::{Gate, Objection, percentage};
 
 /// The chance that a service at the limit looks as if it exceeded it.
 const ERROR_RATE: f64 = 0.05;
+/// So many independent reads show a move of 1% with a probability of 95%.
+const READS_MIN: u64 = 300;
 
 impl Gate<'_> {
-    pub fn evidence(self, review: &LiveReview) -> Vec<Objection> {
-        self.evidence_with(review, &[])
-    }
-
-    /// Few subjects have the `rare` attributes, so it is no mistake if no read does.
-    pub fn evidence_with(self, review: &LiveReview, rare: &[String]) -> Vec<Objection> {
+    pub(super) fn evidence(self, review: &LiveReview) -> Vec<Objection> {
         let limit = self.moved_percent_max;
         let mut all = Vec::new();
         for (place, flag) in gated(review) {
@@ -23,7 +20,6 @@ impl Gate<'_> {
                 all.push(Objection {
                     text: format!("{place}: {text}"),
                     is_final,
-                    lacks_reads: false,
                 })
             };
             let reads: u64 = self.judged(flag).map(|line| line.reads).sum();
@@ -57,6 +53,7 @@ impl Gate<'_> {
                 }
             }
             let mut lacking = BTreeMap::<_, u64>::new();
+            let mut mistyped = BTreeSet::new();
             for line in self.judged(flag) {
                 let moved = moved_percent(flag, line);
                 if exceeds(moved / 100.0, line.reads, limit / 100.0) {
@@ -69,26 +66,34 @@ impl Gate<'_> {
                     // Stopping at every look would multiply the error rate, so only a clear case ends the wait.
                     object(
                         text,
-                        line.reads >= self.reads_min
+                        line.reads >= READS_MIN
                             && exceeds(moved / 100.0, line.reads / 4, limit / 100.0),
                     );
                 }
-                for attribute in line.attributes.iter().filter(|one| one.missing) {
+                // A value of the wrong type matches as little as a missing one.
+                for attribute in &line.attributes {
                     *lacking
                         .entry((&attribute.name, &attribute.needed_by, &attribute.nearest))
                         .or_default() += attribute.reads;
+                    if !attribute.missing {
+                        mistyped.insert(&attribute.name);
+                    }
                 }
             }
 
             for ((name, rule, nearest), count) in lacking {
+                let lack = match mistyped.contains(name) {
+                    true => "lack the right type of",
+                    false => "lack",
+                };
                 let text = match nearest {
-                    _ if count < self.reads_min || rare.contains(name) => continue,
+                    _ if count < READS_MIN || self.rare.contains(name) => continue,
                     _ if count >= reads => {
-                        format!("all {reads} reads lack {name}, which {rule} needs")
+                        format!("all {reads} reads {lack} {name}, which {rule} needs")
                     }
                     // A read that an earlier rule or condition decides does not tell whether it has the attribute.
                     Some(nearest) if moved == 0.0 => format!(
-                        "{count} reads lack {name}, which {rule} needs; other rules use {nearest}"
+                        "{count} reads {lack} {name}, which {rule} needs; other rules use {nearest}"
                     ),
                     _ => continue,
                 };
@@ -105,7 +110,8 @@ impl Gate<'_> {
     /// The services that have given too few reads to show a small move, and whether any can still give more.
     pub fn quiet_services(self, review: &LiveReview) -> (BTreeSet<&str>, bool) {
         let lines = gated(review).flat_map(|(_, flag)| self.judged(flag));
-        let quiet = Vec::from_iter(lines.filter(|line| line.reads < self.reads_min));
+        let quiet =
+            Vec::from_iter(lines.filter(|line| line.reads < self.reads_min.unwrap_or(READS_MIN)));
         (
             quiet.iter().map(|&line| line.service.as_str()).collect(),
             quiet.iter().any(|line| !line.not_covered),
@@ -162,8 +168,9 @@ mod tests {
 
     const GATE: Gate<'_> = Gate {
         moved_percent_max: 5.0,
-        reads_min: 300,
+        reads_min: None,
         ignored: &[],
+        rare: &[],
     };
 
     fn service(name: &str, reads: u64, moved: u64, lacking: u64) -> LiveService {
@@ -251,7 +258,15 @@ mod tests {
                 .text
                 .ends_with("--rare-attribute paln")
         );
-        assert_eq!(GATE.evidence_with(&review, &["paln".into()]), []);
+        let rare = &["paln".into()];
+        assert_eq!(Gate { rare, ..GATE }.evidence(&review), []);
+    }
+
+    #[test]
+    fn an_attribute_of_the_wrong_type_counts_like_a_missing_one() {
+        let mut line = service("shop", 900, 0, 900);
+        line.attributes[0].missing = false;
+        assert!(stops(vec![line]));
     }
 
     #[test]

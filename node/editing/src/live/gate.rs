@@ -5,7 +5,10 @@ use pennon_client::api::{LiveFlag, LiveReview, LiveService};
 #[derive(Clone, Copy, Debug)]
 pub struct Gate<'a> {
     pub moved_percent_max: f64,
-    pub reads_min: u64,
+    /// If given, each service must also show with so many reads that it stays within the limit.
+    pub reads_min: Option<u64>,
+    /// The attributes that few subjects have, so that it is no mistake if no read does.
+    pub rare: &'a [String],
     /// The services that it does not judge.
     pub ignored: &'a [String],
 }
@@ -16,12 +19,23 @@ pub struct Objection {
     pub text: String,
     /// Whether waiting for more reads is of no use.
     pub is_final: bool,
-    /// Whether it is about a service that gave too few reads, or none.
-    pub lacks_reads: bool,
 }
 
 impl Gate<'_> {
     pub fn objections(self, review: &LiveReview) -> Vec<Objection> {
+        let mut all = self.evidence(review);
+        if let Some(reads_min) = self.reads_min {
+            all.extend(self.unproven(review, reads_min));
+        }
+        // A review that ends early has had no time for the others.
+        if all.iter().any(|one| one.is_final) {
+            all.retain(|one| one.is_final);
+        }
+        all
+    }
+
+    /// What has not shown that it stays within the limit.
+    fn unproven(self, review: &LiveReview, reads_min: u64) -> Vec<Objection> {
         let mut all = Vec::new();
         for environment in &review.environments {
             let name = &environment.environment;
@@ -39,7 +53,6 @@ impl Gate<'_> {
                 all.push(Objection {
                     text,
                     is_final: environment.state == "unavailable",
-                    lacks_reads: false,
                 });
                 continue;
             }
@@ -49,25 +62,19 @@ impl Gate<'_> {
                     all.push(Objection {
                         text: format!("{place}: it cannot be judged, because {reason}"),
                         is_final: true,
-                        lacks_reads: false,
                     });
                 } else if flag.usage.as_deref() == Some("unknown") {
                     let text = format!("{place}: it is unknown who reads it");
                     all.push(Objection {
                         text,
                         is_final: false,
-                        lacks_reads: false,
                     });
                 }
                 all.extend(
                     self.judged(flag)
-                        .filter_map(|line| self.judge(&place, line)),
+                        .filter_map(|line| self.judge(&place, line, reads_min)),
                 );
             }
-        }
-        // A review that ends early has had no time for the others.
-        if all.iter().any(|one| one.is_final) {
-            all.retain(|one| one.is_final);
         }
         all
     }
@@ -78,21 +85,17 @@ impl Gate<'_> {
             .filter(move |line| line.gated && !self.ignored.contains(&line.service))
     }
 
-    fn judge(self, place: &str, line: &LiveService) -> Option<Objection> {
+    fn judge(self, place: &str, line: &LiveService, reads_min: u64) -> Option<Objection> {
         let objection = |what: String, is_final| {
             let text = format!("{place}: {} {what}", line.service);
-            Some(Objection {
-                text,
-                is_final,
-                lacks_reads: line.reads < self.reads_min,
-            })
+            Some(Objection { text, is_final })
         };
         if line.not_covered {
             return objection("is not covered".into(), true);
         }
-        if line.reads < self.reads_min {
+        if line.reads < reads_min {
             return objection(
-                format!("gave {} of the {} reads needed", line.reads, self.reads_min),
+                format!("gave {} of the {} reads needed", line.reads, reads_min),
                 false,
             );
         }

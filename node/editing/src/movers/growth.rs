@@ -10,7 +10,7 @@ use crate::reassignment::moved_percent;
 const PERCENT_ERROR: f64 = 1e-9;
 
 /// The share of true among the shares of variants. `None` unless all are booleans.
-pub(super) fn true_percent(flag: &Flag, shares: &[(&str, f64)]) -> Option<f64> {
+fn true_percent(flag: &Flag, shares: &[(&str, f64)]) -> Option<f64> {
     let parts = shares.iter().map(|(variant, percent)| {
         Some(f64::from(flag.variants.get(*variant)?.as_bool()?) * percent)
     });

@@ -3,22 +3,21 @@
 //! Test subjects can miss a group. So "nobody loses it" needs a proof from the two policies, and without one the
 //! sentence says only that no loss was found.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use pennon_client::api::{FlagMovers, MovedGroup, Movers};
 use pennon_evaluator::MemberAction;
-use pennon_evaluator::document::{Flag, FlagType, Policy, Segment};
+use pennon_evaluator::document::{Flag, FlagType, Policy, Rule, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use serde_json::Value;
 
 use super::Versions;
-use super::growth::{Growth, true_percent};
-use crate::present::{sentence, status, title, words};
+use super::growth::Growth;
+use super::shares::{self, CONDITION_CHARS_MAX, Side};
+use crate::present::{sentence, title, words};
 use crate::{stored, subjects};
 
-/// A longer condition would bury the verb, and the table has it.
-const CONDITION_CHARS_MAX: usize = 90;
 const VALUE_CHARS_MAX: usize = 40;
 const AUDIENCES_MAX: usize = 2;
 const FLAGS_MAX: usize = 3;
@@ -31,9 +30,8 @@ struct Edit<'a> {
     flag: &'a Flag,
     old_flag: Option<&'a Flag>,
     /// What is served: a policy that is off serves only its off variant.
-    policies: [Policy; 2],
-    /// By variant, the percentage of the subjects that no condition selects.
-    general: [BTreeMap<String, f64>; 2],
+    policies: &'a [Policy; 2],
+    sides: [Side<'a>; 2],
     /// Whether its definition, segments and prerequisites stay as they are.
     is_policy_only: bool,
 }
@@ -95,12 +93,14 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
         false => Policy::serving(off, true),
     };
     let policies = [before, after];
+    let old_flag = old.as_ref().map(|(flag, _)| flag);
+    let flags = [old_flag.unwrap_or(&flag), &flag];
     let edit = Edit {
         entry,
         flag: &flag,
-        old_flag: old.as_ref().map(|(flag, _)| flag),
-        general: [0, 1].map(|side| status::general(versions.views[side], &object, &policies[side])),
-        policies,
+        old_flag,
+        sides: [0, 1].map(|at| Side::new(versions.views[at], &object, flags[at], &policies[at])),
+        policies: &policies,
         // Without a policy, callers had the default in their code, which may be true.
         is_policy_only: old.is_some() && has_same_inputs(versions, &object),
     };
@@ -109,8 +109,26 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
     } else {
         ""
     };
+    let stored_rules = old.as_ref().map_or(&[][..], |(_, policy)| &policy.rules);
+    let experiments = edit.experiments(stored_rules, &policy.rules);
     let (effect, needs_table) = edit.effect();
-    (format!("{switch}{effect}"), needs_table)
+    (format!("{switch}{experiments}{effect}"), needs_table)
+}
+
+/// A variant's name, and its value if that is short and says more.
+pub(super) fn variant(flag: &Flag, name: &str) -> String {
+    if flag.is_caller_default(name) {
+        return "the default in the code".into();
+    }
+    let label = words::name(words::label(Some(flag), name));
+    let value = flag.variants.get(name);
+    match value
+        .filter(|one| one.is_number() || one.is_string())
+        .map(brief)
+    {
+        Some(value) if value != label => format!("{label} ({value})"),
+        _ => label.into_owned(),
+    }
 }
 
 /// Nobody may get the off variant today, but a kill switch would serve it.
@@ -151,15 +169,29 @@ impl Edit<'_> {
             true => " No loss was found.",
             false => "",
         };
-        if let Some(shares) = self.shares() {
-            let loss = if is_boolean && has_loss {
+        if let Some(shares) = self
+            .requirements()
+            .or_else(|| shares::describe(&self.sides))
+        {
+            let loss = if is_boolean && has_loss && !shares.starts_with("Takes it from") {
                 " Some users lose it."
             } else {
                 ""
             };
-            return (format!("{shares}.{loss}{assurance}"), groups.len() > 1);
+            let needs_table = groups.len() > 1 || self.replaces_conditions();
+            return (format!("{shares}{loss}{assurance}"), needs_table);
         }
         (format!("{}.{assurance}", self.moves(is_boolean)), true)
+    }
+
+    /// The sentence then names the whole new audience, and only the table says which part of it moves.
+    fn replaces_conditions(&self) -> bool {
+        let has_own = |own: &Policy, other: &Policy| {
+            let is_shared = |rule: &Rule| other.rules.iter().any(|one| one.when == rule.when);
+            !own.rules.iter().all(is_shared)
+        };
+        let [old, new] = self.policies;
+        has_own(old, new) && has_own(new, old)
     }
 
     fn only_grows(&self) -> bool {
@@ -170,75 +202,47 @@ impl Edit<'_> {
         self.is_policy_only && growth.of_policy(&self.policies[0], &self.policies[1])
     }
 
-    /// A variant's name, and its value if that is short and says more.
-    fn variant(&self, name: &str) -> String {
-        let label = words::name(words::label(Some(self.flag), name));
-        let value = self.flag.variants.get(name);
-        match value
-            .filter(|one| one.is_number() || one.is_string())
-            .map(brief)
-        {
-            Some(value) if value != label => format!("{label} ({value})"),
-            _ => label.into_owned(),
+    /// The experiments that end, and who is in those that start or change. Each sentence has a space after it.
+    fn experiments(&self, old: &[Rule], new: &[Rule]) -> String {
+        let mut text = String::new();
+        for key in title::ended_experiments(old, new) {
+            text += &format!("Ends experiment {key}. ");
         }
-    }
-
-    /// A change of the general percentages, or else of those of one rule.
-    fn shares(&self) -> Option<String> {
-        let [old, new] = &self.policies;
-        let in_words = |shares: Vec<(&str, f64)>| match true_percent(self.flag, &shares) {
-            Some(percent) => format!("{}%", words::rounded(percent)),
-            None if let [(variant, _)] = shares[..] => self.variant(variant),
-            None => {
-                let parts = shares.iter().map(|(variant, percent)| {
-                    format!("{}% {}", words::rounded(*percent), self.variant(variant))
-                });
-                Vec::from_iter(parts).join(" / ")
+        for (at, rule) in self.policies[1].rules.iter().enumerate() {
+            if let Some(sentence) = self.sides[1].experiment(at).filter(|_| !old.contains(rule)) {
+                text += &format!("{sentence} ");
             }
-        };
-        let of_users = match self.flag.value_type {
-            FlagType::Boolean => "of users",
-            _ => "for all users",
-        };
-        let [from, to] = self.general.each_ref().map(|general| {
-            in_words(Vec::from_iter(
-                general.iter().map(|(name, share)| (name.as_str(), *share)),
-            ))
-        });
-        if from != to {
-            let [old_rules, new_rules] = [old, new].map(|policy| {
-                Vec::from_iter(policy.rules.iter().filter(|rule| !rule.when.is_empty()))
-            });
-            let limit = match new.prerequisites.is_empty() {
-                true => "",
-                false => " who meet its prerequisites",
-            };
-            let exception = if old_rules != new_rules || old.targets != new.targets {
-                ", and rules or targets affect others"
-            } else if !new_rules.is_empty() || !new.targets.is_empty() {
-                ", apart from targeted ones"
-            } else {
-                ""
-            };
-            return Some(format!(
-                "Goes from {from} to {to} {of_users}{limit}{exception}"
-            ));
         }
-        let pairs = old.rules.iter().zip(&new.rules);
-        let [(was, is)] = Vec::from_iter(pairs.filter(|(was, is)| was != is))[..] else {
-            return None;
-        };
-        let [from, to] = [was, is].map(|rule| in_words(Vec::from_iter(rule.serve.percentages())));
-        let condition = sentence::of(&is.when);
-        let is_plain = old.rules.len() == new.rules.len()
-            && was.when == is.when
-            && !is.when.is_empty()
-            && condition.len() <= CONDITION_CHARS_MAX;
-        (is_plain && from != to)
-            .then(|| format!("Goes from {from} to {to} {of_users} where {condition}"))
+        text
     }
 
-    /// The same from the groups that were found.
+    /// A change of the prerequisites and of nothing else.
+    fn requirements(&self) -> Option<String> {
+        let [old, new] = self.policies;
+        let mut rest = old.clone();
+        rest.prerequisites.clone_from(&new.prerequisites);
+        if old == new || rest != *new {
+            return None;
+        }
+        let only_in = |own: &Policy, other: &Policy| {
+            let mut needed = own.prerequisites.clone();
+            needed.retain(|one| !other.prerequisites.contains(one));
+            words::names(needed.iter().map(|one| one.flag.as_str()))
+        };
+        let [added, removed] = [only_in(new, old), only_in(old, new)];
+        match (added.is_empty(), removed.is_empty()) {
+            (false, _) => {
+                let off = variant(self.flag, new.off(self.flag));
+                Some(format!(
+                    "Users who fail the prerequisite {added} get {off}."
+                ))
+            }
+            (true, false) => Some(format!("No longer requires {removed}.")),
+            (true, true) => None,
+        }
+    }
+
+    /// The change in terms of the groups that were found.
     fn moves(&self, is_boolean: bool) -> String {
         let groups = &self.entry.groups;
         let going = |direction: &str| {
@@ -247,8 +251,8 @@ impl Edit<'_> {
         };
         let changes = BTreeSet::from_iter(groups.iter().map(|one| (&one.before, &one.after)));
         let users = self.users(&Vec::from_iter(groups));
-        let served = |variant: &Option<String>| match variant {
-            Some(name) => self.variant(name),
+        let served = |name: &Option<String>| match name {
+            Some(name) => variant(self.flag, name),
             None => "the default in the code".into(),
         };
         match (going("loss"), going("gain"), &Vec::from_iter(changes)[..]) {
@@ -270,7 +274,7 @@ impl Edit<'_> {
                     words::name(new)
                 )
             }
-            (.., [(old @ None, new)]) => {
+            (.., [(old @ None, new)]) if self.old_flag.is_none() => {
                 format!("Moves everyone from {} to {}", served(old), served(new))
             }
             (.., [(old, new)]) => format!("Moves {users} from {} to {}", served(old), served(new)),
@@ -280,7 +284,7 @@ impl Edit<'_> {
 
     /// Of several subjects whose target changes, some may get the same from a rule. So only a single one is named.
     fn targeted(&self) -> String {
-        let [old, new] = &self.policies;
+        let [old, new] = self.policies;
         let keys = Vec::from_iter(subjects::retargeted(&old.targets, &new.targets));
         match keys[..] {
             [(only, target)] if self.is_policy_only => {
@@ -316,17 +320,11 @@ impl Edit<'_> {
             let rules = policy.rules.iter().filter(|rule| !rule.when.is_empty());
             rules.map(|rule| sentence::of(&rule.when))
         }));
-        let is_whole_rule = self.is_policy_only
-            && self.entry.unreached.is_none()
-            && self.policies[0].rules.len() != self.policies[1].rules.len();
         let audiences = BTreeSet::from_iter(groups.iter().map(|group| {
             let places = [&group.now, &group.was];
             let condition = places.into_iter().find(|place| conditions.contains(*place));
             match condition.filter(|text| text.len() <= CONDITION_CHARS_MAX) {
                 _ if places.iter().any(|place| *place == super::rows::TARGET) => self.targeted(),
-                Some(text) if is_whole_rule && group.share == "all" && groups.len() == 1 => {
-                    format!("users where {text}")
-                }
                 Some(text) => format!("some users where {text}"),
                 None => "some users".into(),
             }

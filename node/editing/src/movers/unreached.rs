@@ -50,10 +50,6 @@ pub(super) struct Unreached {
     pub(super) notes: Vec<String>,
 }
 
-fn is_off(flag: &Flag, variant: &str) -> bool {
-    variant == flag.off_variant || variant == flag.control_variant()
-}
-
 impl Examined {
     pub(super) fn unreached(&mut self, compared: &Compared<'_, '_>, work_max: u64) -> Unreached {
         let mut found = Unreached::default();
@@ -199,7 +195,7 @@ impl<'a> Compared<'_, 'a> {
                 .any(|old| old.when == rule.when && old.serve == rule.serve);
             // Taking a rule to 0% ends a promotion. It is not meant to take the feature from those who have it otherwise.
             let is_added = !old_rules.iter().any(|old| old.when == rule.when);
-            let blocks = rule.serve.variants().all(|variant| is_off(flag, variant));
+            let blocks = rule.serve.variants().all(|variant| flag.is_off(variant));
             // An edited rule can move subjects away from itself, so only an added one is judged by who arrives.
             let is_idle = self.destinations.is_empty()
                 || policy.rules.len() > old_rules.len()
@@ -298,7 +294,7 @@ impl Suspect {
         let mut rule = copy.rules.remove(self.at);
         rule.when.extend(self.changed_members.clone());
         // With one variant, the rule's own split does not divide the groups.
-        let treatment = rule.serve.variants().find(|variant| !is_off(flag, variant));
+        let treatment = rule.serve.variants().find(|variant| !flag.is_off(variant));
         rule.serve = Serve::Variant(treatment.unwrap_or(flag.control_variant()).into());
         copy.rules.insert(0, rule);
         copy.targets.clear();

@@ -1,5 +1,6 @@
 //! Policies, diffs and explanations in words. The CLI, the console and approval reviews only draw the lines. Pure.
 
+pub(crate) mod audience;
 pub mod diff;
 pub mod explanation;
 pub mod flag;

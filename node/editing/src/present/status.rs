@@ -1,16 +1,14 @@
 //! Who gets a feature, in a word or two.
 
-use std::collections::BTreeMap;
-
 use pennon_client::api::AudienceStatus;
-use pennon_evaluator::LAYER_SLOTS;
 use pennon_evaluator::document::{Flag, FlagType, Policy, Prerequisite};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{RuleShare, unreached};
 
+use super::audience::Audience;
 use super::title::is_rollback;
-use super::words::{name, names, rounded, slots};
+use super::words::{name, names, rounded};
 use crate::stored::document;
 
 fn status(code: &str, text: impl Into<String>) -> AudienceStatus {
@@ -71,14 +69,8 @@ pub(crate) fn of_policy(
     }
 }
 
-/// By variant, the percentage of the subjects that no condition selects.
-pub(crate) fn general(view: &Machine, object: &ObjectId, policy: &Policy) -> BTreeMap<String, f64> {
-    let audience = Audience::of(policy, &RuleShare::stored(view, object, policy));
-    let shares = audience.general.into_iter();
-    shares.map(|(name, share)| (name.into(), share)).collect()
-}
-
-fn holds_for_all(view: &Machine, dependent: &ObjectId, needed: &Prerequisite) -> bool {
+/// Whether every subject evidently meets a prerequisite.
+pub(crate) fn holds_for_all(view: &Machine, dependent: &ObjectId, needed: &Prerequisite) -> bool {
     let key = needed.flag.shared();
     let flag: Option<Flag> = document(view, &ObjectId::flag(key.clone()));
     let policy: Option<Policy> = dependent
@@ -103,69 +95,14 @@ fn brief(percent: f64) -> f64 {
     }
 }
 
-/// What a policy serves to the subjects that pass its prerequisites.
-#[derive(Default)]
-struct Audience<'a> {
-    /// By variant, the percentage of the subjects that no condition selects.
-    general: BTreeMap<&'a str, f64>,
-    /// The variants that particular subjects get.
-    targeted: Vec<&'a str>,
-}
-
-impl<'a> Audience<'a> {
-    fn of(policy: &'a Policy, shares: &[RuleShare]) -> Self {
-        let mut audience = Self::default();
-        let targets = policy
-            .targets
-            .iter()
-            .filter(|target| !target.subjects.is_empty());
-        audience
-            .targeted
-            .extend(targets.map(|target| target.variant.as_str()));
-        let mut left = 1.0;
-        // The rules of one layer divide the subjects that reach the first of them.
-        let mut layers = BTreeMap::new();
-        let rules = policy.rules.iter().map(|rule| (Some(rule), &rule.serve));
-        for (at, (rule, serve)) in rules.chain([(None, &policy.default)]).enumerate() {
-            let served = serve
-                .percentages()
-                .into_iter()
-                .filter(|(_, percent)| *percent > 0.0);
-            let layer = rule.and_then(|rule| rule.experiment()?.layer.as_ref());
-            let taken = match shares
-                .iter()
-                .find(|share| share.rule == at && share.is_general)
-            {
-                Some(share) => left * share.percent() / 100.0,
-                None if rule.is_some_and(|rule| !rule.when.is_empty()) => {
-                    audience.targeted.extend(served.map(|(variant, _)| variant));
-                    continue;
-                }
-                None => {
-                    let reaching =
-                        layer.map_or(left, |layer| *layers.entry(&layer.key).or_insert(left));
-                    f64::min(
-                        left,
-                        reaching * f64::from(slots(serve)) / f64::from(LAYER_SLOTS),
-                    )
-                }
-            };
-            for (variant, percent) in served.filter(|_| taken > 1e-9) {
-                *audience.general.entry(variant).or_default() += taken * percent;
-            }
-            left -= taken;
-            if left <= 1e-9 {
-                break;
-            }
-        }
-        audience
-    }
-}
-
 fn of_targeting(flag: &Flag, policy: &Policy, shares: &[RuleShare]) -> AudienceStatus {
-    let Audience { general, targeted } = Audience::of(policy, shares);
+    let audience = Audience::of(policy, shares, &[]);
+    let general = &audience.shares;
+    let targets = policy.targets.iter().filter(|one| !one.subjects.is_empty());
+    let mut targeted = Vec::from_iter(targets.map(|one| one.variant.as_str()));
+    targeted.extend(audience.exceptional_variants());
     let value = |variant: &str| flag.variants.get(variant);
-    let is_exception = |variant: &&str| general.keys().any(|other| value(other) != value(variant));
+    let is_exception = |variant: &&str| audience.differs(flag, variant);
     let truth = |variant: &str| {
         value(variant)?
             .as_bool()
@@ -173,10 +110,9 @@ fn of_targeting(flag: &Flag, policy: &Policy, shares: &[RuleShare]) -> AudienceS
     };
     let is_all = |wanted| general.keys().all(|variant| truth(variant) == Some(wanted));
     // The default in the code is neither true nor false, so such a variant is named.
-    let true_percent: Option<f64> = general
-        .iter()
-        .map(|(variant, percent)| Some(f64::from(truth(variant)?) * percent))
-        .sum();
+    let true_percent = audience
+        .true_percent(flag)
+        .filter(|_| flag.value_type == FlagType::Boolean);
     let rest = match true_percent {
         _ if is_all(false) => status("nobody", "Nobody"),
         _ if is_all(true) => status("everyone", "Everyone"),

@@ -1,20 +1,19 @@
 //! What a change does, in one line: the title of an entry in a timeline.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
+use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rule, Segment};
 use pennon_evaluator::{MemberAction, MemberEdit, Target, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
-    PendingChange, PendingEvent, PendingOp, PendingState, Ramp, StoredValue,
+    ExperimentConfig, PendingChange, PendingEvent, PendingOp, PendingState, Ramp, StoredValue,
 };
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::words::{
-    cut, is_variant_first, label, labelled, name, serve, shares, some_of, some_of_total,
-};
+use super::audience::{Audience, covers};
+use super::words::{cut, is_variant_first, label, labelled, name, rounded, some_of, some_of_total};
 use super::{diff, sentence};
 use crate::stored::flag_of;
 use crate::subjects;
@@ -40,7 +39,59 @@ pub fn of_past(
             _ => None,
         }
     });
-    of_rollout.unwrap_or_else(|| with_flag(flag.as_ref(), object, before, after))
+    let of_ship = || {
+        let (key, variant) = shipped(view, object, version, [before, after])?;
+        let variant = label(flag.as_ref(), &variant);
+        Some(format!("ship {} from experiment {key}", name(variant)))
+    };
+    of_rollout
+        .or_else(of_ship)
+        .unwrap_or_else(|| with_flag(flag.as_ref(), object, before, after))
+}
+
+/// The experiment that a change of a policy has shipped, and its variant.
+fn shipped(
+    view: &Machine,
+    policy: &ObjectId,
+    version: Version,
+    values: [&Value; 2],
+) -> Option<(String, String)> {
+    let environment = policy
+        .environment()
+        .filter(|_| policy.kind() == Kind::Policy)?;
+    let [old, new] = values.map(|value| Policy::from_json(value).ok());
+    let (old, new) = old.zip(new)?;
+    // A stop only removes the experiment's rules.
+    let serves_more =
+        old.default != new.default || new.rules.iter().any(|one| !old.rules.contains(one));
+    if !serves_more {
+        return None;
+    }
+    let ended = ended_experiments(&old.rules, &new.rules);
+    // Late outcomes write an experiment again, so its version tells only of one that was stopped before.
+    let experiments = view.objects(Kind::Experiment, Some(environment), None);
+    let mut candidates =
+        experiments.filter(|(id, found)| found.version == version || ended.contains(id.key()));
+    candidates.find_map(|(id, found)| {
+        let config = ExperimentConfig::parse(&found.value).ok()?;
+        let variant = config
+            .shipped
+            .filter(|_| config.flag.as_str() == policy.key())?;
+        Some((id.key().to_owned(), variant))
+    })
+}
+
+/// The key of the experiment of a rule. A guard's comparison is none.
+fn experiment_of(rule: &Rule) -> Option<&str> {
+    let experiment = rule.experiment().filter(|_| !Ramp::has_written(rule))?;
+    Some(experiment.key.as_str())
+}
+
+/// The experiments that have a rule in `old`, and none in `new`.
+pub(crate) fn ended_experiments<'r>(old: &'r [Rule], new: &'r [Rule]) -> BTreeSet<&'r str> {
+    let [had, has] =
+        [old, new].map(|rules| BTreeSet::from_iter(rules.iter().filter_map(experiment_of)));
+    &had - &has
 }
 
 /// What the rollouts of a policy recorded at a version, each with its variant.
@@ -210,41 +261,74 @@ pub fn time_ms(change: &PendingChange) -> u64 {
     }
 }
 
-/// Empty if only something changed that these words leave out.
+/// The acts of a change, from the one that affects most. Empty if only something changed that these words leave out.
 fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
     let mut parts = Vec::new();
     if before.is_some_and(|policy| policy.enabled) != after.enabled {
         parts.push(if after.enabled { "turn on" } else { "turn off" }.into());
     }
     let old_rules = before.map_or(&[][..], |policy| &policy.rules);
-    let added = Vec::from_iter(after.rules.iter().filter(|rule| !old_rules.contains(rule)));
-    parts.extend(added.iter().map(|rule| match &rule.when[..] {
-        // The rest of its split is the control group.
-        _ if is_variant_first(rule)
-            && let Some(share) = shares(&rule.serve).first() =>
-        {
-            format!("roll out {share}")
+    let (mut of_experiments, mut of_everyone, mut of_rules) = (Vec::new(), None, Vec::new());
+    let has_new_default = before.is_none_or(|policy| policy.default != after.default);
+    if has_new_default {
+        of_everyone = Some(format!("serve {} by default", served(after, &[])));
+    }
+    let mut added = Vec::new();
+    for (at, rule) in after.rules.iter().enumerate() {
+        if old_rules.contains(rule) {
+            continue;
         }
-        [] => format!("serve {}", serve(&rule.serve)),
-        when => format!("serve {} if {}", serve(&rule.serve), sentence::of(when)),
-    }));
-    let is_edited = |old: &Rule| {
-        let is_same = |new: &&Rule| new.when == old.when || new.id.is_some() && new.id == old.id;
-        added.iter().any(is_same)
-    };
-    let removed = old_rules
-        .iter()
-        .filter(|rule| !after.rules.contains(rule) && !is_edited(rule));
-    parts.extend(removed.map(|rule| match Ramp::has_written(rule) {
-        true => "end the rollout".into(),
-        false => format!("remove the rule: {}", sentence::of(&rule.when)),
-    }));
+        added.push((at, rule));
+        let audience = Audience::of(after, &[], &rule.when);
+        let condition = match &rule.when[..] {
+            [] => String::new(),
+            when => format!(" if {}", sentence::of(when)),
+        };
+        match (audience.taken.get(&at), experiment_of(rule)) {
+            (None, _) => of_rules.push(format!(
+                "add a rule that nobody reaches: {}",
+                sentence::of(&rule.when)
+            )),
+            (Some(traffic), Some(key)) => of_experiments.push(format!(
+                "run experiment {key} on {}%{condition}",
+                rounded(*traffic)
+            )),
+            // The rest of its split is the control group.
+            _ if is_variant_first(rule)
+                && let Some((variant, _)) = rule.serve.ranges().first() =>
+            {
+                let percent = rounded(audience.shares[variant]);
+                of_everyone = Some(format!("roll out {percent}% {}{condition}", name(variant)));
+            }
+            _ if rule.when.is_empty() => {
+                of_everyone = Some(format!("serve {}", served(after, &[])))
+            }
+            _ => of_rules.push(format!("serve {}{condition}", served(after, &rule.when))),
+        }
+    }
+    for key in ended_experiments(old_rules, &after.rules) {
+        of_experiments.push(format!("end experiment {key}"));
+    }
+    for (place, old) in old_rules.iter().enumerate() {
+        let replaces = |(at, new): &(usize, &Rule)| {
+            let is_in_place = *at == place && old_rules.len() == after.rules.len();
+            let is_widened = is_in_place && covers(&new.when, &old.when);
+            is_widened || new.when == old.when || new.id.is_some() && new.id == old.id
+        };
+        if after.rules.contains(old) || experiment_of(old).is_some() || added.iter().any(replaces) {
+            continue;
+        }
+        of_rules.push(match Ramp::has_written(old) {
+            true => "end the rollout".into(),
+            false => format!("remove the rule: {}", sentence::of(&old.when)),
+        });
+    }
     if added.is_empty() && old_rules.len() == after.rules.len() && old_rules != after.rules {
-        parts.push("reorder the rules".into());
+        of_rules.push("reorder the rules".into());
     }
-    if before.is_none_or(|policy| policy.default != after.default) {
-        parts.push(format!("serve {} by default", serve(&after.default)));
-    }
+    parts.extend(of_experiments);
+    parts.extend(of_everyone);
+    parts.extend(of_rules);
     parts.extend(of_targets(
         before.map_or(&[], |policy| &policy.targets),
         &after.targets,
@@ -253,6 +337,24 @@ fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
         parts.push("change the prerequisites".into());
     }
     parts
+}
+
+/// What an audience gets where no other rule decides, such as `10% on / 90% off`.
+fn served(policy: &Policy, when: &[Clause]) -> String {
+    let audience = Audience::of(policy, &[], when);
+    let mut shares = Vec::from_iter(audience.shares);
+    if let [(only, _)] = shares[..] {
+        return name(only).into_owned();
+    }
+    // The order of the buckets puts the variant that is rolled out first.
+    let serves = policy.rules.iter().map(|rule| &rule.serve);
+    let serves = Vec::from_iter(serves.chain([&policy.default]));
+    let order = Vec::from_iter(audience.taken.keys().flat_map(|at| serves[*at].variants()));
+    shares.sort_by_key(|(variant, _)| order.iter().position(|one| one == variant));
+    let parts = shares
+        .into_iter()
+        .map(|(variant, percent)| format!("{}% {}", rounded(percent), name(variant)));
+    Vec::from_iter(parts).join(" / ")
 }
 
 fn of_targets(before: &[Target], after: &[Target]) -> Vec<String> {

@@ -149,7 +149,10 @@ impl Review<'_> {
                     )
                 }
                 (_, _, Some(_)) if self.keeps() => {
-                    vec!["+ End the rollout, and keep its current percentage".into()]
+                    let mut others = self.view.pending_on(&object);
+                    let step = others.find_map(|(_, other)| other.step_name());
+                    let step = step.unwrap_or("its current percentage".into());
+                    vec![format!("+ End the rollout, and keep it at {step}")]
                 }
                 (_, _, Some(effect)) => {
                     let mut diff = diff::in_view(self.view, &object, &effect.before, &effect.after);

@@ -11,7 +11,6 @@ use pennon_raft_store::values::{
 };
 
 use crate::present::words::label;
-use crate::splits;
 
 fn duration(seconds: u32) -> String {
     humantime::format_duration(Duration::from_secs(seconds.into())).to_string()
@@ -170,14 +169,9 @@ pub(super) fn warnings(ramp: &Ramp, before: Option<&Policy>) -> Vec<Warning> {
             "a metric guard counts values of {attribute} instead of subjects"
         ));
     }
-    let is_new_key_split = ramp.bucket_by.is_none() && ramp.from_percent.is_none();
-    let of_attribute = before
-        .filter(|_| is_new_key_split)
-        .and_then(splits::of_new_key_split);
     messages
         .into_iter()
         .map(|message| Code::Rollout.warning(message))
-        .chain(of_attribute)
         .collect()
 }
 

@@ -56,6 +56,7 @@ pub fn interrupted<'a>(
                 "suspended" => "is suspended",
                 "lapsed" => "lapses",
                 "requested" => "needs a new approval",
+                "changed" if change.state == PendingState::Cancelled => "is cancelled",
                 "changed" if change.state == PendingState::Active => "has changed",
                 _ => return None,
             };

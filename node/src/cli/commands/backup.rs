@@ -12,20 +12,21 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use pennon_cli::commands::change_sets::{ChangeSets, Write};
 use pennon_cli::commands::lists::print_rows;
-use pennon_cli::commands::write::{WriteArgs, send};
+use pennon_cli::commands::live::LiveArgs;
+use pennon_cli::commands::write::WriteArgs;
+use pennon_cli::commands::write::submit::{Outcome, Proposal, Question, Submission, submit};
 use pennon_cli::commands::{delivery, repository};
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::replacement::Replacement;
-use pennon_cli::output::terminal::{
-    Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted, shown,
-};
+use pennon_cli::output::review::Review;
+use pennon_cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, counted, shown};
 use pennon_cli::output::warnings;
 use pennon_cli::remote::connection::CliContext;
 use pennon_cli::remote::documents::id_of;
 use pennon_client::Version;
 use pennon_client::admin::Expected;
 use pennon_client::api::{
-    ObjectName, Operation as _, Restored, RestoredObject, WriteOperation as _, ops,
+    ObjectName, Operation as _, Preview, Restored, RestoredObject, WriteOperation as _, ops,
 };
 use pennon_cluster::clock::{Clock, SystemClock};
 use pennon_cluster::store::verify;
@@ -35,7 +36,7 @@ use pennon_editing::present::named;
 use pennon_editing::stored;
 use pennon_evaluator::Code;
 use pennon_raft_store::backup::{Backup, MAGIC};
-use pennon_raft_store::command::Kind;
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::disk::RealDisk;
 use pennon_raft_store::legacy::backups::{REDUCED_WARNING, may_be_reduced};
 use pennon_raft_store::machine::Machine;
@@ -92,10 +93,6 @@ A restore cannot be scheduled or approved, so --at and --request-approval are re
 pub(crate) struct RestoreCommand {
     /// Backup file
     file: PathBuf,
-
-    /// Skip the confirmation prompt
-    #[arg(short, long, conflicts_with = "dry_run")]
-    yes: bool,
 
     /// Also bring back the rules of rollouts that have moved on or ended
     #[arg(long)]
@@ -273,68 +270,130 @@ pub(crate) async fn restore(command: RestoreCommand, context: CliContext) -> Res
     let backup_version = own_version(&context, machine).await?;
     let restore = restore.backup_version(backup_version);
     let is_stranding = strands_clients(&context, machine).await?;
-    let preview = context.question(restore.clone().dry_run(true)).await?;
-    let objects = &preview.objects;
-    let ids: Vec<_> = objects
-        .iter()
-        .map(|one| id_of(&one.object))
-        .collect::<Result<_, _>>()?;
-    // Deletions are ordered by what the objects refer to.
-    let current = match preview.deleted > 0 {
-        true => repository::configuration(&context).await?.0,
-        false => BTreeMap::new(),
+    let mut run = Restore {
+        backup: machine,
+        request: restore,
+        backup_version,
+        planned: Restored::default(),
+        ids: Vec::new(),
+        current: BTreeMap::new(),
     };
-    let writes = ids.iter().zip(objects).map(|(object, one)| Write {
-        object,
-        version: one.version.map_or(0, Version::get),
-        before: current.get(object).cloned(),
-        after: (one.op != "delete").then(|| match &one.value {
-            Some(adapted) => Compact::of(adapted),
-            None => stored::value(machine, object).into(),
-        }),
-    });
-    let sets = ChangeSets::new(writes.collect()).of_backup(backup_version);
-    sets.announce(&context);
-    if command.why.is_dry_run() || objects.is_empty() {
-        report(&context, &preview, true, sets.count())?;
-        return match command.yes && !command.why.is_dry_run() {
-            true => {
-                if has_records {
-                    restore_records(&context, restore, &command.why).await?;
-                }
-                finish(&context, machine, is_stranding).await
-            }
-            false => Ok(()),
-        };
-    }
-    if !command.yes {
-        report(&context, &preview, true, sets.count())?;
-        agree("Restore?", "use --yes to restore or --dry-run to preview")?;
-    }
-    let restored = if sets.is_atomic() {
-        let done = send(&context, restore.onto(preview.onto.as_str()), &command.why).await?;
-        done.into_inner()
-    } else {
-        let last = sets.post(&context, &command.why, true).await?.written;
-        if has_records {
-            restore_records(&context, restore, &command.why).await?;
+    let args = &command.why;
+    let submitted = submit(&context, args, &LiveArgs::default(), &mut run).await?;
+    let change_sets = run.change_sets().count();
+    let Outcome::Written(restored) = submitted.outcome else {
+        report(&context, &run.planned, true, change_sets)?;
+        if !args.yes || args.is_dry_run() {
+            return Ok(());
         }
-        let mut restored = preview.into_inner();
-        (restored.version, restored.delivery) = (last.version, last.delivery);
+        if has_records {
+            restore_records(&context, run.request, args).await?;
+        }
+        return finish(&context, machine, is_stranding).await;
+    };
+    if has_records && change_sets > 1 {
+        restore_records(&context, run.request, args).await?;
+    }
+    report(&context, &restored, false, change_sets)?;
+    if context.terminal.is_table() {
+        let unseen = submitted.review.unseen(&restored.warnings);
+        warnings::report(&context.terminal, &unseen);
+    }
+    finish(&context, machine, is_stranding).await?;
+    delivery::report(&context, restored.delivery)
+}
+
+/// A restore, with the node's latest plan for it.
+struct Restore<'a> {
+    backup: &'a Machine,
+    request: ops::Restore,
+    backup_version: Option<Version>,
+    planned: Restored,
+    /// Of the plan's objects.
+    ids: Vec<ObjectId>,
+    /// The values in the cluster, if the plan deletes any. Deletions are ordered by what the objects refer to.
+    current: BTreeMap<ObjectId, Compact>,
+}
+
+impl Restore<'_> {
+    fn change_sets(&self) -> ChangeSets<'_> {
+        let objects = self.ids.iter().zip(&self.planned.objects);
+        let writes = objects.map(|(object, one)| Write {
+            object,
+            version: one.version.map_or(0, Version::get),
+            before: self.current.get(object).cloned(),
+            after: (one.op != "delete").then(|| match &one.value {
+                Some(adapted) => Compact::of(adapted),
+                None => stored::value(self.backup, object).into(),
+            }),
+        });
+        ChangeSets::new(writes.collect()).of_backup(self.backup_version)
+    }
+}
+
+impl Submission for Restore<'_> {
+    type Written = Restored;
+
+    async fn propose(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        _: bool,
+    ) -> Result<Proposal, Failure> {
+        let dry_run = self.request.clone().dry_run(true);
+        self.planned = context.question(dry_run).await?.into_inner();
+        let ids = self.planned.objects.iter().map(|one| id_of(&one.object));
+        self.ids = ids.collect::<Result<_, _>>()?;
+        if self.planned.deleted > 0 {
+            self.current = repository::configuration(context).await?.0;
+        }
+        let sets = self.change_sets();
+        sets.announce(context);
+        let mut preview = Preview::default();
+        if self.ids.is_empty() {
+            let question = None;
+            return Ok(Proposal { preview, question });
+        }
+        // The plan of a dry run is its result, and has the warnings.
+        if !args.is_dry_run() {
+            preview.warnings.clone_from(&self.planned.warnings);
+        }
+        if !args.is_dry_run() && !args.yes {
+            let mut aside = context.clone();
+            aside.terminal = Terminal::aside();
+            let mut plan = self.planned.clone();
+            plan.warnings.clear();
+            report(&aside, &plan, true, sets.count())?;
+        }
+        let question = Some(Question::Always("Restore?"));
+        Ok(Proposal { preview, question })
+    }
+
+    async fn write(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        _: &Review,
+    ) -> Result<Outcome<Restored>, Failure> {
+        let sets = self.change_sets();
+        if sets.is_atomic() {
+            // The digest binds it to the whole configuration that its plan has read.
+            let restore = self.request.clone().onto(self.planned.onto.as_str());
+            let restored = args.call(context, restore).await?;
+            return Ok(Outcome::Written(restored.into_inner()));
+        }
+        let last = sets.post(context, args, None).await?.written;
+        let mut restored = self.planned.clone();
+        restored.version = last.version;
+        restored.delivery = last.delivery;
         restored.warnings.retain(|one| {
             [Code::KillSwitch, Code::Rollout, Code::Note]
                 .iter()
                 .any(|code| one.is(*code))
         });
         restored.warnings.extend(last.warnings);
-        restored
-    };
-    report(&context, &restored, false, sets.count())?;
-    if context.terminal.is_table() {
-        warnings::report(&context.terminal, &restored.warnings);
+        Ok(Outcome::Written(restored))
     }
-    finish(&context, machine, is_stranding).await?;
-    delivery::report(&context, restored.delivery)
 }
 
 /// The version of a backup, if it is one of this cluster's.
@@ -355,9 +414,8 @@ async fn restore_records(
         let text = "the configuration has changed meanwhile, so the records of applied files are not restored";
         return Err(Failure::new(Exit::Conflict, text).hint("Run the restore again."));
     }
-    send(context, restore.onto(preview.onto.as_str()), why)
-        .await
-        .map(drop)
+    let restore = restore.onto(preview.onto.as_str());
+    why.call(context, restore).await.map(drop)
 }
 
 /// What follows the configuration. Repeating the restore repeats what is missing of it.

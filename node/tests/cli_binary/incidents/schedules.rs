@@ -141,8 +141,12 @@ fn a_scheduled_rule_gets_a_position_instead_of_a_command_that_acts_now() {
         site.node.run_with(&line, &[when])
     };
     add("--serve on", "plan in pro").exits(0);
-    add("--serve off --dry-run", "country in FR").prints("pennon rule move f 2 --to 1");
-    let run = add("--serve off --dry-run --at +1d", "country in FR");
+    add("--serve off --position 2 --dry-run", "country in FR")
+        .prints("pennon rule move f 2 --to 1");
+    let run = add(
+        "--serve off --position 2 --dry-run --at +1d",
+        "country in FR",
+    );
     let run = run.exits(0).prints("put the rule at position 1");
     assert!(!run.out.contains("rule move"), "{}", run.out);
 }

@@ -47,15 +47,14 @@ fn a_mistyped_rule_gets_a_form_that_works() {
     let add = |when| {
         site.node
             .run_with("rule add f -e prod --serve off --dry-run --when", &[when])
-            .exits(0)
     };
     for (typed, meant) in [
         ("country not in (DE, AT)", "country not in DE, AT"),
         ("segment in beta", "in_segment beta"),
         ("segment != beta", "not in_segment beta"),
     ] {
-        add(typed).complains(&format!("write: {meant} ["));
-        assert_eq!(add(meant).err, "");
+        add(typed).exits(1).complains(&format!("write: {meant}. "));
+        assert_eq!(add(meant).exits(0).err, "");
     }
     site.commit(POLICY, "rules", json!([rule("(DE, AT)")]));
     site.run("diff -f DIR/files")

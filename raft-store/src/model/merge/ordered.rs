@@ -8,6 +8,16 @@ use serde_json::Value;
 use super::{merge_fields, one_sided};
 use crate::model::values::Ramp;
 
+/// Longer lists are not merged, because the cost is more than linear.
+const ITEMS_MAX: usize = 1_000;
+
+/// What becomes of an item that both sides changed differently.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum OnClash {
+    Fail,
+    TakeEdited,
+}
+
 struct Item<'a> {
     value: &'a Value,
     /// Of an item of a policy's rules.
@@ -204,14 +214,45 @@ fn merge_item(base: &[Item<'_>], origin: usize, sides: [&[Item<'_>]; 2]) -> Opti
     }
 }
 
+/// The edited side's version of an item of the base, with the other side's changes of its other fields.
+fn edited_item(base: &[Item<'_>], origin: usize, sides: [&[Item<'_>]; 2]) -> Value {
+    let [edited, current] = sides.map(|side| position(side, origin).map(|at| &side[at]));
+    let Some(edited) = edited else {
+        return Value::Null;
+    };
+    let settle = |_: &str, base: &Value, edited: &Value, current: &Value| {
+        Some(one_sided(base, edited, current).unwrap_or_else(|| edited.clone()))
+    };
+    let same = current.filter(|other| other.is_identified && edited.is_identified);
+    let merged =
+        same.and_then(|other| merge_fields(base[origin].value, edited.value, other.value, settle));
+    merged.unwrap_or_else(|| edited.value.clone())
+}
+
 /// `None` on a conflict.
-pub(super) fn merge(base: &[Value], edited: &[Value], current: &[Value]) -> Option<Value> {
+pub(super) fn merge(lists: [&[Value]; 3], on_clash: OnClash) -> Option<Value> {
+    if lists.iter().any(|side| side.len() > ITEMS_MAX) {
+        return None;
+    }
+    let [base, edited, current] = lists;
     let base = Vec::from_iter(base.iter().map(Item::new));
     let [mut edited, mut current] = [edited, current].map(|side| align(&base, side));
     release_places(&base, &mut edited, &current);
     release_places(&base, &mut current, &edited);
-    let values = (0..base.len()).map(|origin| merge_item(&base, origin, [&edited, &current]));
-    let values: Vec<Value> = values.collect::<Option<_>>()?;
+    let mut values = Vec::new();
+    for origin in 0..base.len() {
+        let sides = [&edited[..], &current[..]];
+        values.push(match merge_item(&base, origin, sides) {
+            Some(value) => value,
+            None if on_clash == OnClash::Fail => return None,
+            None => edited_item(&base, origin, sides),
+        });
+    }
+    // An edit of an item that the other side removed adds it again.
+    for item in &mut edited {
+        item.origin
+            .take_if(|at| !values[*at].is_null() && position(&current, *at).is_none());
+    }
 
     for side in [&mut edited, &mut current] {
         side.retain(|item| item.origin.is_none_or(|origin| !values[origin].is_null()));
@@ -228,7 +269,7 @@ pub(super) fn merge(base: &[Value], edited: &[Value], current: &[Value]) -> Opti
         [&edited, &current].map(|side| Vec::from_iter(side.iter().filter_map(|item| item.origin)));
     let merged = if wanted.is_sorted() || wanted == now {
         with_added(&current, &edited)?
-    } else if now.is_sorted() {
+    } else if now.is_sorted() || on_clash == OnClash::TakeEdited {
         with_added(&edited, &current)?
     } else {
         return None;

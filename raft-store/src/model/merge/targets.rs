@@ -29,19 +29,29 @@ fn pairs<'a>(lists: &[TargetList<'a>]) -> impl Iterator<Item = (&'a str, &'a str
 pub(super) fn merge<'a>(
     base: &[TargetList<'a>],
     edited: &[TargetList<'a>],
-    mut current: Vec<TargetList<'a>>,
+    current: Vec<TargetList<'a>>,
 ) -> Option<Value> {
+    let [old, wanted, now] = [base, edited, &current].map(|side| HashMap::from_iter(pairs(side)));
+    let clashes = |subject: &&str| {
+        let [old, wanted, now] = [&old, &wanted, &now].map(|side| side.get(subject));
+        wanted != old && wanted != now && now != old
+    };
+    if old.keys().chain(wanted.keys()).any(clashes) {
+        return None;
+    }
+    Some(overwrite(base, edited, current))
+}
+
+/// Gives each subject that the edit changed its edited target.
+pub(super) fn overwrite<'a>(
+    base: &[TargetList<'a>],
+    edited: &[TargetList<'a>],
+    mut current: Vec<TargetList<'a>>,
+) -> Value {
     let [old, wanted, now] = [base, edited, &current].map(|side| HashMap::from_iter(pairs(side)));
     let moves = |subject: &str| {
         wanted.get(subject) != old.get(subject) && wanted.get(subject) != now.get(subject)
     };
-    if old
-        .keys()
-        .chain(wanted.keys())
-        .any(|subject| moves(subject) && old.get(subject) != now.get(subject))
-    {
-        return None;
-    }
     for list in &mut current {
         list.subjects.retain(|subject| !moves(subject));
     }
@@ -55,5 +65,5 @@ pub(super) fn merge<'a>(
         }
     }
     current.retain(|list| !list.subjects.is_empty());
-    Some(json!(current))
+    json!(current)
 }

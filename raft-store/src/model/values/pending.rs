@@ -1,10 +1,10 @@
 //! A pending change: a change set and the conditions for applying it. Approvals, schedules and rollouts are all this.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pennon_evaluator::Fault;
 use pennon_evaluator::document::{Document, Flag, Policy};
+use pennon_evaluator::{EnvironmentKey, Fault};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -288,6 +288,20 @@ pub enum PendingAction {
     Move(Author, u64),
     /// As `Hold`, while the guards lack nothing but an import.
     AwaitImport(String),
+    /// Takes subjects out of a scheduled removal of targets.
+    Spare(SparedTargets),
+}
+
+/// The subjects who keep their individual target.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SparedTargets {
+    /// Of the policy.
+    pub environment: EnvironmentKey,
+    /// The key of its flag.
+    pub flag: String,
+    /// Subject keys.
+    pub subjects: BTreeSet<String>,
 }
 
 impl PendingAction {

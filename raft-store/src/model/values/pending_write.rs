@@ -237,7 +237,7 @@ impl PendingWrite {
     }
 
     /// The subject keys that it names, each with the action on that member or the variant of that target.
-    fn subjects(&self) -> BTreeMap<String, Option<String>> {
+    pub(crate) fn subjects(&self) -> BTreeMap<String, Option<String>> {
         if self.op == PendingOp::Members {
             let action = self.value["action"].as_str().map(String::from);
             let ids = Vec::<String>::deserialize(&self.value["ids"]).unwrap_or_default();

@@ -13,7 +13,6 @@ pub(crate) async fn copy(
     to: String,
     is_preview: bool,
     why: WriteArgs,
-    yes: bool,
 ) -> Result<(), Failure> {
     let summary = format!("copy of {from}");
     let copy_environment = Some(build!(CopyEnvironmentEdit {
@@ -22,7 +21,6 @@ pub(crate) async fn copy(
         preview: is_preview.then_some(true)
     }));
     let review = ReviewArgs {
-        yes,
         why,
         ..ReviewArgs::default()
     };
@@ -39,12 +37,10 @@ pub(crate) async fn delete(
     context: &CliContext,
     environment: String,
     why: WriteArgs,
-    yes: bool,
 ) -> Result<(), Failure> {
     let summary = format!("delete {environment}");
     let delete_environment = Some(build!(DeleteEnvironmentEdit { environment }));
     let review = ReviewArgs {
-        yes,
         why,
         ..ReviewArgs::default()
     };

@@ -114,11 +114,10 @@ pub struct EnvironmentFields {
     /// New description
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// Ask for confirmation and a reason before an edit
+    /// On a terminal, ask for confirmation and a reason before a write
     #[arg(long, value_name = "BOOL")]
     protected: Option<bool>,
-    /// Protect it, and also ask on a terminal before enable, put, delete, change and undo --to
-    #[arg(long, value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL", hide = true)]
     always_confirm: Option<bool>,
     /// Require another person's approval for changes
     #[arg(long, value_name = "BOOL")]
@@ -152,7 +151,7 @@ impl EnvironmentFields {
         let given = json!({
             "name": self.name, "description": self.description, "protected": protected,
             "require_approval": self.require_approval, "staleness_bound_ms": bound_ms,
-            "live_review": self.live_review, "always_confirm": self.always_confirm,
+            "live_review": self.live_review,
         });
         set_given(&mut value, &given);
         review

@@ -36,7 +36,7 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
         owner: RulesOwner,
         #[command(flatten)]
         rule: RuleFields,
-        /// Position, from 1 [default: last, but before any rollout, experiment or rule for all subjects]
+        /// Position, from 1 [default: first if it serves the off variant, and otherwise after the other rules with conditions]
         #[arg(long)]
         position: Option<usize>,
         #[command(flatten)]
@@ -112,7 +112,7 @@ pub struct RuleFields {
     /// Name of the rule
     #[arg(long, conflicts_with = "segment")]
     id: Option<String>,
-    /// Attribute to hash for percentages, instead of the subject key
+    /// Attribute to hash for percentages [default: the one that the flag splits by, or subject_key]
     #[arg(long, value_name = "ATTRIBUTE", conflicts_with = "segment")]
     bucket_by: Option<String>,
     /// Compare text without regard to case
@@ -121,10 +121,10 @@ pub struct RuleFields {
     /// Compare text exactly. Without either option, an edited condition stays as it was
     #[arg(long, requires = "conditions", conflicts_with = "ignore_case")]
     match_case: bool,
-    /// Accept more forms of times and versions, as new conditions do
+    /// Accept numbers as text, and more forms of times and versions, as new conditions do
     #[arg(long, requires = "conditions", conflicts_with = "strict")]
     lenient: bool,
-    /// Accept only RFC 3339 times and semantic versions, as clients of state format 1 do
+    /// Accept only numbers, RFC 3339 times and semantic versions
     #[arg(long, requires = "conditions")]
     strict: bool,
 }

@@ -80,8 +80,9 @@ impl SegmentVerb {
         let request = build!(PreviewRequest { members });
         let summary = format!("{action} subjects");
         args.review
-            .save_leaving(context, request, &summary, &notes, &mut Default::default())
+            .save_noting(context, request, &summary, &notes)
             .await
+            .map(drop)
     }
 }
 

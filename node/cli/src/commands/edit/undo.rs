@@ -1,11 +1,10 @@
 //! `pennon undo`.
 
 use clap::Args;
-use pennon_client::api::{Preview, PreviewRequest, UndoEdit, UndoSinceEdit, ops};
+use pennon_client::api::{PreviewRequest, UndoEdit, UndoSinceEdit};
 use pennon_evaluator::Code;
 
 use super::ReviewArgs;
-use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::past_time;
 use crate::output::terminal::shown;
@@ -24,7 +23,7 @@ pub struct UndoCommand {
     env: Option<String>,
     #[arg(long, hide = true)]
     force: bool,
-    /// Undo all changes to the environment's policies and segments after this time or version, such as 2h. Kill switches stay
+    /// Undo the environment's changes after this time or version, such as 2h, and cancel its new rollouts. Kill switches stay. Exits with 7 if any change remains
     #[arg(long, value_name = "TIME", value_parser = past_time, conflicts_with_all = ["version", "key", "force"])]
     since: Option<String>,
     /// With --since, only the flags and segments of this project
@@ -35,22 +34,13 @@ pub struct UndoCommand {
         conflicts_with = "version"
     )]
     project: Option<String>,
-    /// With --since, also undo value edits and archiving of flags that no other environment serves, and cancel the
-    /// rollouts that began since. Exits with 7 if any change remains
-    #[arg(long, requires = "since", conflicts_with_all = ["version", "at"])]
+    #[arg(long, hide = true)]
     all: bool,
     /// With --since, where the history is no longer retained, undo the rest and exit with 7
     #[arg(long, requires = "since", conflicts_with = "version")]
     partial: bool,
     #[command(flatten)]
     review: ReviewArgs,
-}
-
-/// What the undo of a period leaves alone.
-#[derive(Default)]
-pub(super) struct Remaining {
-    pub(super) commands: Vec<String>,
-    pub(super) has_lost_history: bool,
 }
 
 impl UndoCommand {
@@ -81,58 +71,28 @@ impl UndoCommand {
             time: Some(since).filter(|_| version.is_none()),
             version,
             project: self.project,
-            all: self.all.then_some(true),
             partial: self.partial.then_some(true)
         });
         let request = build!(PreviewRequest {
             undo_since: Some(period)
         });
-        let mut remaining = Remaining::default();
-        let saved = self
-            .review
-            .save_leaving(context, request, &summary, &[], &mut remaining)
-            .await;
-        let saved = match saved {
-            Err(failure) if failure.is(Code::NotRetained) => {
-                return Err(failure.hint("To undo all that is still retained, add --partial."));
-            }
-            Err(failure) if !failure.is_finished() => return Err(failure),
-            _ if remaining.has_lost_history => Err(Failure::silent(Exit::CheckFailed)),
-            saved => saved,
-        };
-        if remaining.commands.is_empty() {
-            return saved;
-        }
-        context
-            .terminal
-            .note("Some changes remain. To undo them too, run:");
-        for command in remaining.commands {
-            context.terminal.note(format!("  {}", shown(&command)));
-        }
-        match self.all {
-            true => Err(Failure::silent(Exit::CheckFailed)),
-            false => {
-                context.terminal.note(
-                    "With --all, the undo also covers value edits, archiving and new rollouts.",
-                );
-                saved
+        let saved = self.review.save_noting(context, request, &summary, &[]);
+        let preview = saved
+            .await
+            .map_err(|failure| match failure.is(Code::NotRetained) {
+                true => failure.hint("To undo all that is still retained, add --partial."),
+                false => failure,
+            })?;
+        if let Some(commands) = &preview.remaining {
+            let terminal = &context.terminal;
+            terminal.note("Some changes remain. To undo them too, run:");
+            for command in commands {
+                terminal.note(format!("  {}", shown(command)));
             }
         }
+        if preview.remaining.is_some() || preview.incomplete == Some(true) {
+            return Err(Failure::silent(Exit::CheckFailed));
+        }
+        Ok(())
     }
-}
-
-/// Cancels the rollouts that must end before the change set of a preview is posted.
-pub(super) async fn cancel_rollouts(
-    context: &CliContext,
-    preview: &Preview,
-    why: &WriteArgs,
-) -> Result<(), Failure> {
-    for key in preview.cancels.iter().flatten() {
-        let cancel = ops::CancelPending::new(key).reason(why.reason.as_deref());
-        let version = context.call(cancel).await?.version;
-        context
-            .terminal
-            .note(shown(&format!("cancelled {key} at version {version}")));
-    }
-    Ok(())
 }

@@ -121,10 +121,6 @@ pub enum EnvironmentVerb {
         /// Mark it as a short-lived copy, which is not exported and has no say in the definitions of flags
         #[arg(long)]
         preview: bool,
-        /// Do not ask for confirmation
-        #[arg(short, long)]
-        yes: bool,
-
         #[command(flatten)]
         why: WriteArgs,
     },

@@ -54,14 +54,17 @@ impl AutopilotVerb {
             };
             let given = json!({"voters": voters, "remove_after_seconds": remove_after});
             set_given(&mut value, &given);
-            match why.write(context, &place, Some(&value), precondition).await {
+            match write::put_expecting(context, &place, &value, precondition, &why).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {}
                 answer => {
                     let option = |pointer: &str| match pointer {
                         "/voters" => Some("--voters".into()),
                         _ => Some("--remove-after".into()),
                     };
-                    let written = answer.map_err(|failure| failure.with_places(option))?;
+                    let Some(written) = answer.map_err(|failure| failure.with_places(option))?
+                    else {
+                        return Ok(());
+                    };
                     let say = |(_, version)| format!("{value} as version {version}");
                     return write::report(context, "autopilot", &written, say);
                 }

@@ -13,7 +13,6 @@ use pennon_raft_store::command::Kind;
 
 use crate::commands::edit::rule::read_conditions;
 use crate::commands::live::LiveWaitArgs;
-use crate::commands::write::consent::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{EnvArgs, future_time, percent, seconds};
@@ -37,9 +36,6 @@ pub enum ExperimentVerb {
         ending: Ending,
         /// The variant to serve
         variant: String,
-        /// Do not ask for confirmation
-        #[arg(short, long)]
-        yes: bool,
     },
     /// Show the verdict, lift and intervals of an experiment
     Results(results::Results),
@@ -59,9 +55,6 @@ pub struct Edit {
     /// The variant acts once, as an email does, so windows stay open after a stop
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     one_time: Option<bool>,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
     #[command(flatten)]
     why: WriteArgs,
 
@@ -169,9 +162,6 @@ pub struct Start {
     /// The hypothesis
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
     #[command(flatten)]
     why: WriteArgs,
 
@@ -214,9 +204,10 @@ impl Target {
         context: &CliContext,
         operation: impl WriteOperation<Response = Written> + Clone,
         why: &WriteArgs,
+        live: LiveWaitArgs,
         done: &str,
     ) -> Result<(), Failure> {
-        let answer = write::send(context, operation, why).await;
+        let answer = write::send(context, operation, why, &live.into()).await;
         let option = |pointer: &str| match pointer.strip_prefix('/')? {
             "metrics" => Some("--metric".into()),
             "variant" => Some("VARIANT".into()),
@@ -225,7 +216,9 @@ impl Target {
             name if name.contains("/bucket_by") => Some("--bucket-by".into()),
             name => (!name.contains('/')).then(|| format!("--{}", name.replace('_', "-"))),
         };
-        let written = answer.map_err(|failure| failure.with_places(option))?;
+        let Some(written) = answer.map_err(|failure| failure.with_places(option))? else {
+            return Ok(());
+        };
         let say = |(_, version)| format!("{} at version {version}", shown(done));
         write::report(context, &self.key, &written, say)?;
         if context.terminal.is_table() {
@@ -270,11 +263,9 @@ impl ExperimentVerb {
                 });
                 let target = &start.target;
                 let operation = ops::StartExperiment::new(&target.env.env, &target.key, &body);
-                let why = start
-                    .why
-                    .with_review(Review::Ask { yes: start.yes })
-                    .with_live(start.live);
-                let started = target.act(context, operation, &why, "started").await;
+                let started = target
+                    .act(context, operation, &start.why, start.live, "started")
+                    .await;
                 if started
                     .as_ref()
                     .is_err_and(|one| one.exit() == Exit::Conflict)
@@ -295,11 +286,9 @@ impl ExperimentVerb {
                 });
                 let operation =
                     ops::EditExperiment::new(&edit.target.env.env, &edit.target.key, &body);
-                let why = edit
-                    .why
-                    .with_review(Review::Ask { yes: edit.yes })
-                    .with_live(edit.live);
-                edit.target.act(context, operation, &why, "edited").await
+                edit.target
+                    .act(context, operation, &edit.why, edit.live, "edited")
+                    .await
             }
             Self::Stop(ending) => {
                 let target = &ending.target;
@@ -307,29 +296,17 @@ impl ExperimentVerb {
                     .backend(ending.backend.backend.as_deref())
                     .late(ending.late);
                 target
-                    .act(context, stop, &ending.why.with_live(ending.live), "stopped")
+                    .act(context, stop, &ending.why, ending.live, "stopped")
                     .await
             }
-            Self::Ship {
-                ending,
-                variant,
-                yes,
-            } => {
+            Self::Ship { ending, variant } => {
                 let (target, done) = (&ending.target, format!("shipped {variant}"));
                 let body = build!(ExperimentShip { variant });
                 let ship = ops::ShipExperiment::new(&target.env.env, &target.key, &body)
                     .backend(ending.backend.backend.as_deref())
                     .late(ending.late);
                 target
-                    .act(
-                        context,
-                        ship,
-                        &ending
-                            .why
-                            .with_live(ending.live)
-                            .with_review(Review::Ask { yes }),
-                        &done,
-                    )
+                    .act(context, ship, &ending.why, ending.live, &done)
                     .await
             }
             Self::Results(results) => results.run(context).await,

@@ -104,8 +104,9 @@ impl CreateCommand {
         let place = ObjectName::new(Kind::Flag.as_str(), None, &self.key);
         let value = self.value()?;
         write::create(context, &place, &value, &self.why).await?;
+        let is_created = !self.why.is_dry_run() && !self.why.is_deferred();
         // The node has accepted it, so it parses.
-        if let Ok(flag) = Flag::from_json(&value) {
+        if is_created && let Ok(flag) = Flag::from_json(&value) {
             let off = words::off_value(&flag);
             let text = format!("note: while it is off, {} serves {off}", self.key);
             context.terminal.note(shown(&text));

@@ -6,7 +6,8 @@ use pennon_client::api::ObjectName;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
-use crate::commands::write::{self, WriteArgs};
+use crate::commands::live::LiveArgs;
+use crate::commands::write::{self, Precondition, WriteArgs};
 use crate::failure::Failure;
 use crate::input::values::{seconds, set_given};
 use crate::remote::connection::CliContext;
@@ -109,8 +110,9 @@ impl MetricVerb {
                     context,
                     &name(&key),
                     &metric.value,
-                    Some(Expected::At(metric.version)),
+                    Some(Precondition::Given(Expected::At(metric.version))),
                     &why,
+                    &LiveArgs::default(),
                 )
                 .await
             }

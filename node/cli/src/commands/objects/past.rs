@@ -10,7 +10,7 @@
 use clap::Args;
 use pennon_client::Version;
 use pennon_client::api::{
-    Change, Expected, Object, ObjectName, PreviewRequest, Replaced, UndoToEdit, ops,
+    Change, ChangesWritten, Expected, Object, ObjectName, PreviewRequest, Replaced, UndoToEdit, ops,
 };
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
@@ -18,8 +18,7 @@ use serde_json::{Value, json};
 
 use crate::commands::delivery;
 use crate::commands::live::LiveArgs;
-use crate::commands::write::consent::Review;
-use crate::commands::write::{self, WriteArgs};
+use crate::commands::write::{self, Precondition, Saved, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::differ::{self, print_lines};
 use crate::output::terminal::{Paint, shown};
@@ -56,10 +55,6 @@ pub struct RevertCommand {
     /// Fail unless the object is currently at this version
     #[arg(long, value_name = "VERSION")]
     if_version: Option<Version>,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
 
     #[command(flatten)]
     why: WriteArgs,
@@ -134,8 +129,8 @@ impl RevertCommand {
             false => failure,
         })?;
         let precondition = match self.if_version {
-            Some(version) => Expected::At(version),
-            None => write::current(context, place).await?,
+            Some(version) => Precondition::Given(Expected::At(version)),
+            None => Precondition::Read(write::current(context, place).await?),
         };
         let Undone { value, kill_switch } = match undone(context, place, self.to).await? {
             Some(undone) => undone,
@@ -144,21 +139,22 @@ impl RevertCommand {
                 kill_switch: None,
             },
         };
-        let why = self
-            .why
-            .with_review(Review::Print { yes: self.yes })
-            .with_live(self.live.clone())
-            .or(format!("revert to version {}", self.to));
+        let why = self.why.or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
         let put = match kill_switch {
-            None => write::put(context, place, &value, Some(precondition), &why).await,
+            None => write::put(context, place, &value, Some(precondition), &why, &self.live).await,
             Some(record) => {
-                let expected = match precondition {
-                    Expected::At(version) => version,
-                    _ => Version::ZERO,
+                let post = |expected| {
+                    let version = match expected {
+                        Expected::At(version) => version,
+                        _ => Version::ZERO,
+                    };
+                    let policy = Change::new(place.clone(), Some(value.clone()), Some(version));
+                    ops::PostChanges::new(&json!([policy, record]))
                 };
-                let policy = Change::new(place.clone(), Some(value), Some(expected));
-                put_with_record(context, [policy, record], &why).await
+                let sent = write::send_object(context, place, precondition, post, &why, &self.live);
+                sent.await
+                    .and_then(|saved| report_with_record(context, saved))
             }
         };
         put.map_err(|failure| match failure.current_version() {
@@ -220,25 +216,22 @@ async fn undone(
     Ok(Some(Undone { value, kill_switch }))
 }
 
-/// Writes a policy and its record in one change set, and prints the result of a put of the policy.
-async fn put_with_record(
+/// Prints the write of a policy and its kill switch as a put of the policy.
+fn report_with_record(
     context: &CliContext,
-    changes: [Change; 2],
-    why: &WriteArgs,
+    saved: Option<Saved<ChangesWritten>>,
 ) -> Result<(), Failure> {
-    let mut written = write::only_write(
-        write::post(context, &json!(changes), why)
-            .await?
-            .into_inner(),
-    );
-    written.key.clone_from(&changes[0].object.key);
+    let Some(saved) = saved.map(write::only_write) else {
+        return Ok(());
+    };
     let text = format!(
         "{}: version {}, with its kill switch",
-        written.key, written.version
+        saved.key, saved.version
     );
-    context.terminal.result(&json!(written), shown(&text))?;
-    warnings::report_general(&context.terminal, &written.warnings);
-    delivery::report(context, written.delivery)
+    let json = saved.review.added_to(json!(*saved));
+    context.terminal.result(&json, shown(&text))?;
+    warnings::report_general(&context.terminal, &saved.review.unseen(&saved.warnings));
+    delivery::report(context, saved.delivery.clone())
 }
 
 /// Whether the node said that the object is not, or was not, there.

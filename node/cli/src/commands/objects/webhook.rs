@@ -14,10 +14,9 @@ use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
 use crate::commands::pending::now_ms;
-use crate::commands::write::{DryRunArgs, WriteArgs};
+use crate::commands::write::{self, DryRunArgs, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{counted, shown};
-use crate::output::warnings;
 use crate::remote::connection::{CliContext, decode};
 
 #[derive(Debug, Subcommand)]
@@ -119,10 +118,11 @@ impl WebhookVerb {
             Self::Redeliver { key, id, dry } => {
                 let redeliver = ops::RedeliverWebhook::new(&key).id(id.as_deref());
                 change_queue(context, dry, redeliver, "queued").await?;
-                if context
-                    .call(ops::GetWebhookStatus::new(&key))
-                    .await?
-                    .disabled
+                if !dry.dry_run
+                    && context
+                        .call(ops::GetWebhookStatus::new(&key))
+                        .await?
+                        .disabled
                 {
                     context.terminal.note(format!(
                         "warning: nothing is sent until you run: pennon webhook enable {key}"
@@ -159,10 +159,11 @@ async fn put_with_new_secret(
     let bytes = rand::make_rng::<StdRng>().random::<[u8; 32]>();
     let secret = format!("whsec_{}", BASE64_STANDARD.encode(bytes));
     value["secret"] = secret.as_str().into();
-    let written = why
-        .write(context, &name(key), Some(&value), precondition)
-        .await?;
-    warnings::report(&context.terminal, &written.warnings);
+    let saved = write::put_expecting(context, &name(key), &value, precondition, why).await?;
+    let Some(written) = saved else {
+        return Ok(());
+    };
+    written.report_new(context, &written.warnings);
     if context.terminal.is_table() {
         return context.terminal.line(secret);
     }
@@ -247,7 +248,9 @@ async fn change_queue(
     operation: impl Operation<Response = WebhookQueueChanged>,
     done: &str,
 ) -> Result<(), Failure> {
-    let changed = dry.call(context, operation).await?;
+    let Some(changed) = dry.call(context, operation).await? else {
+        return Ok(());
+    };
     let events = counted(changed.events as usize, "event");
     context.print(&changed, format!("{done} {events}"))
 }

@@ -5,10 +5,9 @@ use pennon_client::api::ops;
 use pennon_raft_store::values::{Ramp, RolloutGuard};
 use serde_json::json;
 
-use super::{PolicyArgs, report};
+use super::{PolicyArgs, report_action};
 use crate::commands::live::LiveWaitArgs;
-use crate::commands::write::WriteArgs;
-use crate::commands::write::consent::Review;
+use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::values::{finite, percent, seconds};
 use crate::remote::connection::CliContext;
@@ -54,9 +53,6 @@ pub struct StartArgs {
     /// Roll back if a step waits for this long [default: never]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     hold_max: Option<u32>,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
     #[command(flatten)]
     why: WriteArgs,
 
@@ -239,14 +235,9 @@ impl StartArgs {
         }
         self.why.refuse_settled()?;
         let start = ops::StartRollout::new(&scope.env, flag, &json!(ramp));
-        let started = self
-            .why
-            .with_review(Review::Ask { yes: self.yes })
-            .with_live(self.live)
-            .send(context, start)
-            .await;
+        let started = write::send(context, start, &self.why, &self.live.into()).await;
         let started = started.map_err(|failure| failure.with_places(option))?;
-        report(context, &started.json(), &started).await
+        report_action(context, started).await
     }
 }
 

@@ -1,501 +1,344 @@
-//! Writes a plan: now, or as a pending change. Unless it is atomic, the flags that it turns off never wait.
+//! Writes the plan of `apply` or `sync`: now, or as a pending change.
 
-use std::collections::BTreeMap;
-
-use pennon_client::api::{LiveReview, PendingWritten, ops};
+use pennon_client::api::{LiveReview, Preview};
 use pennon_evaluator::Code;
-use pennon_evaluator::document::{is_enabled, with_enabled};
-use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::legacy::origin::has_applied_reason;
-use pennon_raft_store::merge::merge;
-use pennon_raft_store::values::{PendingChange, PendingOp, PendingState, PendingWrite};
-use serde_json::{Value, json};
+use pennon_raft_store::legacy::origin::APPLIED_REASON;
+use serde_json::json;
 
-use super::cluster::Held;
-use super::plan::{Difference, Plan};
-use super::{SETTLE, records};
-use crate::commands::change_sets::{ChangeSets, Posted, RecordChanges, Write};
+use super::disables::{Disables, is_swap, names, only_disables, switches};
+use super::plan::Plan;
+use super::{SETTLE, print_markdown, records, requests};
+use crate::commands::change_sets::Posted;
 use crate::commands::live::LiveArgs;
-use crate::commands::write::consent::{Question, lacks_approval};
+use crate::commands::write::submit::{Outcome, Proposal, Question, Submission, Submitted, submit};
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::{SHOWN_MAX, result_field, shown, some_of};
+use crate::output::review::Review;
+use crate::output::terminal::{SHOWN_MAX, Terminal};
 use crate::output::warnings;
 use crate::remote::connection::CliContext;
-use pennon_editing::compact::Compact;
 
-/// How a plan is written.
-pub(super) struct Options {
-    pub(super) why: WriteArgs,
-    pub(super) live: LiveArgs,
-    pub(super) yes: bool,
-    pub(super) atomic: bool,
-    pub(super) markdown: bool,
+/// A plan, and its refusal if it would overwrite something.
+pub(super) type Planned = (Plan, Option<Failure>);
+
+/// The files of a directory as a write.
+pub(super) struct Run<'a, F> {
+    /// Compares the files with the cluster.
+    make_plan: F,
+    live: &'a LiveArgs,
+    is_markdown: bool,
+    pub(super) plan: Plan,
+    /// Whether a review has used the plan, so that the next needs a new one.
+    is_reviewed: bool,
+    /// The write of the disables that did not wait for the rest.
+    disabled: Option<Posted>,
 }
 
-/// What became of the flags that a plan turns off, before its other writes.
-#[derive(Default)]
-struct Disables {
-    /// Whether they wait for those.
-    are_held_back: bool,
-    /// The sentence that says that they were written, and how to undo that.
-    written: Option<String>,
-}
+impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
+    pub(super) fn new(make_plan: F, live: &'a LiveArgs, is_markdown: bool) -> Self {
+        Self {
+            make_plan,
+            live,
+            is_markdown,
+            plan: Plan::default(),
+            is_reviewed: false,
+            disabled: None,
+        }
+    }
 
-pub(super) async fn write(
-    context: &CliContext,
-    plan: &mut Plan,
-    options: &Options,
-) -> Result<(), Failure> {
-    let why = &options.why;
-    let switches = switches(plan);
-    let only_disables = plan.conflicts().is_empty()
-        && plan.differences.iter().all(|one| {
-            switches
-                .get(&one.object)
-                .is_some_and(|(_, off)| Some(off) == one.then.as_ref())
-        });
-    let mut disables = Disables {
-        are_held_back: options.atomic && !only_disables,
-        written: None,
-    };
-    let waiting = (disables.are_held_back && !switches.is_empty()).then(|| {
-        format!(
+    /// Draws the plan and writes it, unless it has a conflict.
+    pub(super) async fn run(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+    ) -> Result<(), Failure> {
+        let args = args.beginning(APPLIED_REASON);
+        let conflict = self.make_plan(context, &args).await?;
+        let writes_nothing = self.plan.is_empty() || args.is_dry_run();
+        let submitted = match conflict {
+            Some(conflict) => Err(conflict),
+            None => self.submit(context, &args).await,
+        };
+        let (review, failure) = match &submitted {
+            Ok(submitted) => (Some(&submitted.review), None),
+            Err(failure) => (failure.review(), Some(failure)),
+        };
+        let review = review.cloned().unwrap_or_default();
+        if self.is_markdown {
+            let counts = review.live.as_ref();
+            print_markdown(context, &self.plan, self.live, counts, failure).await?;
+        }
+        // In JSON the plan comes last, because it lists the cancellations.
+        if !context.terminal.is_table() && writes_nothing {
+            self.plan.show(&context.terminal, &review)?;
+        }
+        match submitted
+            .map_err(|failure| self.with_disables(failure))?
+            .outcome
+        {
+            Outcome::Written(posted) => self.report(context, posted, &review, &args).await,
+            Outcome::DryRun => {
+                context.terminal.note(DRY_RUN);
+                Ok(())
+            }
+            Outcome::Pending(_) | Outcome::Unchanged => Ok(()),
+        }
+    }
+
+    /// Makes and draws a new plan. Returns its refusal.
+    async fn make_plan(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+    ) -> Result<Option<Failure>, Failure> {
+        let (plan, conflict) = (self.make_plan)().await?;
+        self.plan = plan;
+        // Also what is not asked about is in the log of whoever did it.
+        if context.terminal.is_table() && !self.is_markdown {
+            self.plan.show(&context.terminal, &Review::default())?;
+        } else if !args.yes && !args.is_dry_run() && !self.plan.is_empty() {
+            self.plan.show(&Terminal::aside(), &Review::default())?;
+        }
+        Ok(conflict)
+    }
+
+    async fn submit(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+    ) -> Result<Submitted<Posted>, Failure> {
+        if self.should_disable_first(context, args).await {
+            let no_gate = LiveArgs::default();
+            let submitted = submit(context, args, &no_gate, &mut Disables(&mut self.plan)).await?;
+            if let Outcome::Written(posted) = submitted.outcome {
+                let version = posted.written.version;
+                let terminal = &context.terminal;
+                terminal.note(format!(
+                    "turned off at version {version}; to undo that: pennon undo {version}"
+                ));
+                warnings::report_general(terminal, &posted.written.warnings);
+                let rest = names(self.plan.differences.iter().map(|one| &one.object));
+                if !rest.is_empty() {
+                    terminal.note(format!("still to apply: {rest}"));
+                }
+                self.disabled = Some(posted);
+            }
+        }
+        let live = self.live;
+        let submitted = submit(context, args, live, self).await?;
+        match submitted.outcome {
+            Outcome::DryRun => drop(requests::replace(context, &mut self.plan, args, true).await?),
+            // Files that change no object may still have overtaken a request, or lack their record.
+            Outcome::Unchanged => {
+                requests::replace(context, &mut self.plan, args, true).await?;
+                if !args.is_dry_run() {
+                    self.seed(context).await?;
+                }
+            }
+            Outcome::Written(_) | Outcome::Pending(_) => {}
+        }
+        Ok(submitted)
+    }
+
+    /// Whether the plan of `apply` has disables that its other writes would hold up, and that make sense without them.
+    async fn should_disable_first(&self, context: &CliContext, args: &WriteArgs) -> bool {
+        let plan = &self.plan;
+        let is_now = !args.is_dry_run() && !args.is_scheduled();
+        if plan.directory.is_some() || !is_now || switches(plan).is_empty() || only_disables(plan) {
+            return false;
+        }
+        // If the rest is invalid, its own review says so after the disables.
+        let Ok(preview) = plan.change_sets().preview(context, false).await else {
+            return !is_swap(plan, &Preview::default());
+        };
+        let may_wait = self.live.is_gate()
+            || args.request_approval
+            || args.lacks_approval(&preview)
+            || !plan.conflicts().is_empty();
+        may_wait && !is_swap(plan, &preview)
+    }
+
+    /// Says in a failure what became of the disables.
+    fn with_disables(&self, failure: Failure) -> Failure {
+        if let Some(posted) = &self.disabled {
+            let version = posted.written.version;
+            return failure.beginning(format!(
+                "the commit is only partly applied. Its disables are version {version}; \
+                 to undo them: pennon undo {version}"
+            ));
+        }
+        // After a timeout or a late receipt, they may have been written.
+        let is_refused = failure.is(Code::ApprovalRequired)
+            || matches!(failure.exit(), Exit::CheckFailed | Exit::Conflict);
+        match self.waiting_disables().filter(|_| is_refused) {
+            Some(waiting) => failure.hint(waiting),
+            None => failure,
+        }
+    }
+
+    fn waiting_disables(&self) -> Option<String> {
+        let switches = switches(&self.plan);
+        if switches.is_empty() || only_disables(&self.plan) {
+            return None;
+        }
+        Some(format!(
             "These disables wait for the rest: {}. In an emergency, use pennon flag disable.",
             names(switches.keys())
-        )
-    });
-    match write_all(context, plan, options, &mut disables).await {
-        Ok(()) => {
-            if let Some(waiting) = waiting
-                && why.request_approval
-            {
-                context.terminal.note(waiting);
-            }
-            Ok(())
-        }
-        Err(failure) => Err(match (disables.written, waiting) {
-            (Some(written), _) => failure.beginning(written),
-            // After a timeout or a late receipt, they may have been written.
-            (_, Some(waiting))
-                if failure.is(Code::ApprovalRequired)
-                    || matches!(failure.exit(), Exit::CheckFailed | Exit::Conflict) =>
-            {
-                failure.hint(waiting)
-            }
-            _ => failure,
-        }),
-    }
-}
-
-fn check_atomic(plan: &Plan, sets: &ChangeSets<'_>) -> Result<(), Failure> {
-    if !sets.is_atomic() {
-        let limit = if plan.directory.is_some() {
-            "sync writes"
-        } else {
-            "--atomic allows"
-        };
-        return Err(Failure::usage(format!(
-            "{limit} only one change set; split the commit"
-        )));
-    }
-    if plan.conflicts().is_empty() {
-        return Ok(());
-    }
-    let failure = Failure::new(
-        Exit::Conflict,
-        "nothing was applied, because these edits conflict with the cluster:",
-    );
-    Err(plan
-        .conflicts()
-        .iter()
-        .take(SHOWN_MAX)
-        .fold(failure, Failure::hint)
-        .hint(SETTLE))
-}
-
-async fn write_all(
-    context: &CliContext,
-    plan: &mut Plan,
-    options: &Options,
-    disables: &mut Disables,
-) -> Result<(), Failure> {
-    let &Options {
-        ref why,
-        ref live,
-        yes,
-        atomic,
-        ..
-    } = options;
-    let sets = plan.change_sets();
-    if atomic {
-        check_atomic(plan, &sets)?;
-    }
-    sets.announce(context);
-    // The log of a gated job has the review, unless a disable would wait for it.
-    let shows_review = live.is_gate() && (disables.are_held_back || switches(plan).is_empty());
-    // The gate of a real run comes later, after the disables that must not wait for it.
-    let early = if why.is_dry_run() || !live.is_gate() {
-        why.with_live(live.clone())
-    } else {
-        why.clone()
-    };
-    let question = Question::Own("Apply?", "use --yes to apply or --dry-run to preview");
-    let question = question.unless(yes || plan.is_empty());
-    let agreed = sets
-        .consent(context, &early, question, yes && !shows_review)
-        .await;
-    agreed.map_err(|failure| plan.explained(failure))?;
-    if why.is_dry_run() {
-        replace_requests(context, plan, why, true).await?;
-        if !plan.is_empty() {
-            context.terminal.note(DRY_RUN);
-        }
-        return Ok(());
-    }
-    // The plan was the output if it is empty.
-    let is_empty = plan.is_empty();
-    let mut posted = None;
-    if (why.request_approval || live.is_gate()) && !why.is_scheduled() {
-        let awaited = if live.is_gate() {
-            "the live review"
-        } else {
-            "approval"
-        };
-        posted = switch_off(context, plan, why, awaited, disables).await?;
-    }
-    let why = &match live.is_gate() {
-        true => plan
-            .change_sets()
-            .gate(context, &why.with_live(live.clone()))
-            .await
-            .map_err(|failure| plan.explained(failure))?,
-        false => why.clone(),
-    };
-    // Only `sync` promises that a request which fails the gate does not stay pending.
-    let judges_request = plan.directory.is_some() && live.is_gate() && lacks_live_counts();
-    // A refusal must leave the earlier requests, so they are cancelled only once the gate has passed. (S3)
-    let cancels_first = why.is_deferred() && !judges_request;
-    let existing = match why.is_deferred() {
-        true => replace_requests(context, plan, why, cancels_first).await?,
-        false => None,
-    };
-    let is_new = existing.is_none();
-    if existing.is_some() {
-        posted = existing;
-    } else if !plan.is_empty() {
-        posted = Some(post(context, plan, why, disables).await?);
-    }
-    // Nothing waits any longer, whatever fails from here on.
-    disables.written = None;
-
-    if judges_request && let Some(request) = posted.as_ref().and_then(|one| one.pending.as_ref()) {
-        judge_request(context, live, &request.pending, is_new).await?;
-    }
-    if !cancels_first {
-        replace_requests(context, plan, why, true).await?;
-    }
-    seed(context, plan).await?;
-    match posted.filter(|_| !is_empty) {
-        Some(posted) => report(context, plan, posted).await,
-        None => Ok(()),
-    }
-}
-
-fn lacks_live_counts() -> bool {
-    let review: Option<LiveReview> = result_field("live");
-    let mut environments = review.iter().flat_map(|review| &review.environments);
-    environments.any(|one| one.state == "unavailable")
-}
-
-/// Where approval is required, an editor gets live counts only for a stored request. So the gate runs again on that.
-async fn judge_request(
-    context: &CliContext,
-    live: &LiveArgs,
-    key: &str,
-    is_new: bool,
-) -> Result<(), Failure> {
-    context
-        .terminal
-        .note(shown(&format!("the gate now judges request {key}")));
-    match live.of_pending(context, key, false).await {
-        Ok(()) => Ok(()),
-        Err(failure) if failure.exit() == Exit::CheckFailed && !is_new => Err(failure.hint(
-            format!("Request {key} is from an earlier run, and stays pending."),
-        )),
-        Err(failure) if failure.exit() == Exit::CheckFailed => {
-            let cancel = ops::CancelPending::new(key).reason("it does not pass --max-moved");
-            context.call(cancel).await?;
-            Err(failure.hint(format!("Request {key} is cancelled.")))
-        }
-        Err(failure) => Err(failure.hint(format!(
-            "Request {key} is pending, but the gate has not judged it. Run the command again."
-        ))),
-    }
-}
-
-/// Records the files that change no object.
-async fn seed(context: &CliContext, plan: &mut Plan) -> Result<(), Failure> {
-    for one in &plan.differences {
-        plan.records.remove(&one.object);
-    }
-    let seeded = records::seed(context, &plan.records).await;
-    seeded.map_err(|failure| {
-        failure.hint("Any changes were written, but some files are not recorded. Run it again.")
-    })
-}
-
-async fn post(
-    context: &CliContext,
-    plan: &mut Plan,
-    why: &WriteArgs,
-    disables: &mut Disables,
-) -> Result<Posted, Failure> {
-    let failure = match plan.change_sets().post(context, why, false).await {
-        Ok(posted) => return Ok(posted),
-        Err(failure) => plan.explained(failure),
-    };
-    if failure.is(Code::ApprovalRequired)
-        && switch_off(context, plan, why, "approval", disables)
-            .await?
-            .is_some()
-    {
-        return Err(failure.reworded(
-            "only the flags that the files turn off were changed; the rest needs approval".into(),
-        ));
-    }
-    Err(failure)
-}
-
-fn names<'o>(objects: impl Iterator<Item = &'o ObjectId>) -> String {
-    shown(&some_of(
-        &Vec::from_iter(objects.map(ToString::to_string)),
-        SHOWN_MAX,
-    ))
-}
-
-/// The policies that a plan turns off, each with its version and with only that edit.
-fn switches(plan: &Plan) -> BTreeMap<ObjectId, (u64, Compact)> {
-    let switches = plan.differences.iter().filter_map(|one| {
-        let (now, then) = (one.now.as_ref()?, one.then.as_ref()?);
-        let turns_off =
-            one.object.kind() == Kind::Policy && is_enabled(&now.value)? && !is_enabled(then)?;
-        let off = serde_json::from_str::<Value>(&with_enabled(&now.value, false)).ok();
-        Some((
-            one.object.clone(),
-            (now.version, Compact::from(off.filter(|_| turns_off)?)),
         ))
-    });
-    switches.collect()
-}
+    }
 
-/// Commits the edits from on to off, which need no approval, and names what still waits.
-async fn switch_off(
-    context: &CliContext,
-    plan: &mut Plan,
-    why: &WriteArgs,
-    awaited: &str,
-    disables: &mut Disables,
-) -> Result<Option<Posted>, Failure> {
-    let switches = switches(plan);
-    if switches.is_empty() || disables.are_held_back {
-        return Ok(None);
-    }
-    let writes = switches.iter().map(|(object, (version, value))| Write {
-        object,
-        version: *version,
-        before: None,
-        after: Some(value.clone()),
-    });
-    // A file that has other edits is not applied yet.
-    let complete = plan.differences.iter().filter(|one| {
-        switches
-            .get(&one.object)
-            .is_some_and(|(_, off)| Some(off) == one.then.as_ref())
-    });
-    let records =
-        RecordChanges::from_iter(complete.filter_map(|one| plan.records.remove_entry(&one.object)));
-    let posted = ChangeSets::new(writes.collect())
-        .recording(&records)
-        .post(context, &why.unapproved(), false)
-        .await?;
-    let results = posted.written.results.iter();
-    let versions = BTreeMap::from_iter(results.map(|one| {
-        (
-            (one.object.environment.as_deref(), &*one.object.key),
-            one.version.get(),
-        )
-    }));
-    for one in &mut plan.differences {
-        let version = versions.get(&(
-            one.object.environment().map(|key| key.as_str()),
-            one.object.key(),
-        ));
-        if let Some(((_, value), version)) = switches.get(&one.object).zip(version) {
-            one.now = Some(Held {
-                version: *version,
-                value: value.clone(),
-            });
+    /// Refuses a plan that cannot be written whole.
+    fn check_whole(&self) -> Result<(), Failure> {
+        let plan = &self.plan;
+        if plan.directory.is_some() && !plan.change_sets().is_atomic() {
+            let text = "sync writes only one change set; split the commit";
+            return Err(Failure::usage(text));
         }
+        if plan.conflicts().is_empty() {
+            return Ok(());
+        }
+        let text = match self.disabled {
+            Some(_) => "nothing else was applied, because these edits conflict with the cluster:",
+            None => "nothing was applied, because these edits conflict with the cluster:",
+        };
+        let conflicts = plan.conflicts().iter().take(SHOWN_MAX);
+        let failure = conflicts.fold(Failure::new(Exit::Conflict, text), Failure::hint);
+        Err(failure.hint(SETTLE))
     }
-    plan.differences.retain(Difference::is_some);
-    if !plan.is_empty() {
+
+    /// Records the files that change no object.
+    async fn seed(&mut self, context: &CliContext) -> Result<(), Failure> {
+        for one in &self.plan.differences {
+            self.plan.records.remove(&one.object);
+        }
+        let seeded = records::seed(context, &self.plan.records).await;
+        seeded.map_err(|failure| {
+            let hint = "Any changes were written, but some files are not recorded. Run it again.";
+            failure.for_good().hint(hint)
+        })
+    }
+
+    async fn report(
+        &self,
+        context: &CliContext,
+        posted: Posted,
+        review: &Review,
+        args: &WriteArgs,
+    ) -> Result<(), Failure> {
+        let Posted {
+            written,
+            pending,
+            json,
+        } = posted;
         let terminal = &context.terminal;
-        let version = posted.written.version;
-        let written = format!(
-            "turned off at version {version}: {}; to undo that: pennon undo {version}",
-            names(switches.keys())
-        );
-        terminal.note(&written);
-        disables.written = Some(format!("the commit is only partly applied. It {written}"));
-        terminal.note(format!(
-            "waits for {awaited}: {}",
-            names(plan.differences.iter().map(|one| &one.object))
-        ));
-        warnings::report_general(terminal, &posted.written.warnings);
+        let mut json = review.added_to(json);
+        json["cancelled"] = json!(self.plan.cancelled);
+        json["kept"] = self.plan.kept.clone().into();
+        json["not_applied"] = self.plan.not_applied.clone().into();
+        if let Some(pending) = pending {
+            pending::report(context, &json, &pending, review).await?;
+            if let Some(waiting) = self.waiting_disables().filter(|_| !args.is_scheduled()) {
+                terminal.note(waiting);
+            }
+            return Ok(());
+        }
+        if terminal.is_table() {
+            terminal.line(format!("applied as version {}", written.version))?;
+            warnings::report_general(terminal, &review.unseen(&written.warnings));
+        } else {
+            json.as_object_mut().map(|all| all.shift_remove("results"));
+            terminal.list("results", &written.results, &json)?;
+        }
+        delivery::report(context, written.delivery)
     }
-    Ok(Some(posted))
 }
 
-/// Cancels the open changes of earlier applies that the files have overtaken. Returns one that is identical to the plan.
-/// Without `may_cancel`, it only looks for that one.
-async fn replace_requests(
-    context: &CliContext,
-    plan: &mut Plan,
-    why: &WriteArgs,
-    may_cancel: bool,
-) -> Result<Option<Posted>, Failure> {
-    let is_applied = |change: &PendingChange| {
-        change
-            .from_files
-            .unwrap_or_else(|| has_applied_reason(change.reason.as_deref()))
-    };
-    let open = pending::find(context, |change| {
-        change.state.is_open() && is_applied(change) && change.directory == plan.directory
-    })
-    .await?;
-    if open.is_empty() {
-        return Ok(None);
+impl<F: AsyncFn() -> Result<Planned, Failure>> Submission for Run<'_, F> {
+    /// Also a pending change, which an earlier run may have made.
+    type Written = Posted;
+
+    async fn propose(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        _: bool,
+    ) -> Result<Proposal, Failure> {
+        if std::mem::replace(&mut self.is_reviewed, true)
+            && let Some(conflict) = self.make_plan(context, args).await?
+        {
+            return Err(conflict);
+        }
+        self.check_whole()?;
+        let plan = &self.plan;
+        let sets = plan.change_sets();
+        sets.announce(context);
+        // Disables alone wait for no review.
+        let mut preview = Preview::default();
+        if args.is_dry_run() || !only_disables(plan) {
+            let reviewed = sets.review(context, args).await;
+            preview = reviewed.map_err(|failure| plan.explained(failure))?;
+        }
+        preview.only_stops = only_disables(plan).then_some(true);
+        // The plan shows these beside their values.
+        preview.warnings.retain(|one| one.pointer.is_empty());
+        let question = Some(Question::Always("Apply?")).filter(|_| !plan.is_empty());
+        Ok(Proposal { preview, question })
     }
-    // The real run would be refused before it cancels anything.
-    if why.is_dry_run() && lacks_approval(why, &plan.change_sets().preview(context, true).await?) {
-        return Ok(None);
+
+    async fn count_reads(
+        &self,
+        context: &CliContext,
+        args: &WriteArgs,
+        preview: &Preview,
+    ) -> Result<LiveReview, Failure> {
+        let sets = self.plan.change_sets();
+        let counted = sets.count_reads(context, args, preview).await;
+        counted.map_err(|failure| self.plan.explained(failure))
     }
-    let command = if plan.directory.is_some() {
-        "sync"
-    } else {
-        "apply"
-    };
-    let differences = BTreeMap::from_iter(plan.differences.iter().map(|one| (&one.object, one)));
-    let holder = context.call(ops::GetSession::new()).await?.into_inner().id;
-    let mut identical = None;
-    for (object, change) in open {
-        let is_same = |write: &PendingWrite| {
-            write
-                .object()
-                .and_then(|object| differences.get(&object))
-                .is_some_and(|one| has_same_result(write, one))
+
+    async fn write(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        review: &Review,
+    ) -> Result<Outcome<Posted>, Failure> {
+        // They need no approval, so a request for one would only delay them.
+        let is_stop = review.preview.only_stops == Some(true) && !args.is_scheduled();
+        let args = &if is_stop {
+            args.unapproved()
+        } else {
+            args.clone()
         };
-        let is_identical = why.is_deferred()
-            && change.state != PendingState::Suspended
-            && change.at_ms == why.at_ms()
-            && (change.needs_approval || !why.request_approval)
-            && change.writes.len() == differences.len()
-            && change.writes.iter().all(is_same);
-        if is_identical && identical.is_none() {
-            let written = build!(PendingWritten {
-                version: object.version,
-                pending: object.key,
-                change: Some(object.value)
-            });
-            identical = Some(Posted {
-                written: Default::default(),
-                json: json!(written),
-                pending: Some(written),
-            });
-            continue;
+        let mut environments = review.live.iter().flat_map(|live| &live.environments);
+        let lacks_counts = environments.any(|one| one.state == "unavailable");
+        // Only `sync` promises that a request which fails the gate does not stay pending.
+        let judges_request = self.plan.directory.is_some() && self.live.is_gate() && lacks_counts;
+        // A refusal must leave the earlier requests, so they are cancelled only once the gate has passed. (S3)
+        let cancels_first = args.is_deferred() && !judges_request;
+        let mut existing = None;
+        if args.is_deferred() {
+            existing = requests::replace(context, &mut self.plan, args, cancels_first).await?;
         }
-        if !may_cancel {
-            continue;
-        }
-        let is_own = change
-            .authors
-            .first()
-            .is_some_and(|author| author.id == holder || author.id.starts_with("name/"));
-        let has_file = change.objects().any(|object| plan.files.contains(&object));
-        // A reverted creation leaves no file, and neither does that of another repository.
-        let creates = |write: &PendingWrite| write.op == PendingOp::Put && write.before.is_null();
-        let may_be_reverted = is_own && change.writes.iter().any(creates);
-        let is_replaced = change
-            .objects()
-            .any(|object| differences.contains_key(&object));
-        if !is_replaced && !has_file && !may_be_reverted {
-            continue;
-        }
-        let reason = match is_replaced {
-            true if !why.is_deferred() => format!("a later {command} made its changes at once"),
-            true => format!("replaced by a later {command}"),
-            false => "the files no longer have this change".into(),
-        };
-        let what = format!("{} ({})", object.key, change.summary());
-        // Someone else may have deferred it on purpose, from other files.
-        let is_same_kind =
-            why.is_deferred() && (is_replaced || change.at_ms.is_some() == why.is_scheduled());
-        let covers = |object| plan.files.contains(&object) || differences.contains_key(&object);
-        let has_other_projects = plan.is_partial && !change.objects().all(covers);
-        let is_reverted = !plan.keeps_pending && (has_file || plan.prunes);
-        let is_ours = (is_replaced || is_reverted) && !has_other_projects;
-        let cancels = is_ours && (is_same_kind || is_own);
-        let text = match (cancels, why.is_dry_run()) {
-            (false, _) => {
-                format!("warning: {what} is still pending, and differs from these files")
-            }
-            (true, true) => format!("this would cancel {what}: {reason}"),
-            (true, false) => {
-                context
-                    .call(ops::CancelPending::new(&object.key).reason(reason.as_str()))
-                    .await?;
-                format!("cancelled {what}: {reason}")
+        let is_new = existing.is_none();
+        let posted = match existing {
+            Some(existing) => existing,
+            None => {
+                let sets = self.plan.change_sets();
+                let posted = sets.post(context, args, review.fingerprint()).await;
+                posted.map_err(|failure| self.plan.explained(failure))?
             }
         };
-        context.terminal.note(shown(&text));
-        if cancels {
-            let entry =
-                json!({"pending": object.key, "summary": change.summary(), "reason": reason});
-            plan.cancelled.get_or_insert_default().push(entry);
+        // Nothing waits any longer, whatever fails from here on.
+        self.disabled = None;
+
+        if let Some(request) = posted.pending.as_ref().filter(|_| judges_request) {
+            requests::judge(context, self.live, &request.pending, is_new).await?;
         }
+        if !cancels_first {
+            requests::replace(context, &mut self.plan, args, true).await?;
+        }
+        self.seed(context).await?;
+        Ok(Outcome::Written(posted))
     }
-    Ok(identical)
-}
-
-fn has_same_result(write: &PendingWrite, difference: &Difference) -> bool {
-    let [now, then] = difference.values().map(Option::unwrap_or_default);
-    merge(&write.before, &write.value, &now) == Some(then)
-}
-
-async fn report(
-    context: &CliContext,
-    plan: &Plan,
-    Posted {
-        written,
-        pending,
-        mut json,
-    }: Posted,
-) -> Result<(), Failure> {
-    json["cancelled"] = json!(plan.cancelled);
-    json["kept"] = plan.kept.clone().into();
-    json["not_applied"] = plan.not_applied.clone().into();
-    if let Some(pending) = pending {
-        return pending::report(context, &json, &pending).await;
-    }
-    let terminal = &context.terminal;
-    if terminal.is_table() {
-        terminal.line(format!("applied as version {}", written.version))?;
-        warnings::report_general(terminal, &written.warnings);
-    } else {
-        json.as_object_mut().map(|all| all.shift_remove("results"));
-        terminal.list("results", &written.results, &json)?;
-    }
-    delivery::report(context, written.delivery)
 }

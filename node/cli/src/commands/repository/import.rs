@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use pennon_client::api::{ImportReport, ops};
+use pennon_client::api::{ImportReport, LiveReview, Preview, ops};
 use pennon_editing::edits::import::{
     Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write,
 };
@@ -22,26 +22,28 @@ use super::ASKED_MAX;
 use super::cluster::{Cluster, rollout_of};
 use super::files::{self, Files};
 use crate::commands::change_sets::{self, ChangeSets, Posted};
-use crate::commands::write::consent::Question;
+use crate::commands::live::LiveArgs;
+use crate::commands::write::submit::{Deferred, Outcome, Proposal, Question, Submission, submit};
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
 use crate::failure::{Exit, Failure};
 use crate::input::document::read_text;
 use crate::input::values::EnvArgs;
-use crate::output::terminal::{counted, shown};
+use crate::output::review::Review;
+use crate::output::terminal::{Terminal, counted, shown};
 use crate::output::warnings;
-use crate::remote::connection::{CliContext, decode};
+use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   pennon import --from launchdarkly -f latest-all.json --env production
   pennon import --from launchdarkly -f billing.json --env production --source billing --prefix billing.
-  pennon import --from flagd --sdk flagd-v3,python -f flags.json --env production --out flags
+  pennon import --from flagd --sdk flagd-0.19,python -f flags.json --env production --out flags
 
 Each flag is exact, approximated or refused. Importing again merges the vendor's changes by field and
 keeps edits made in Pennon; this project's flags that are off at the vendor are always disabled. Whatever
 still differs is named. The exit code is then 4 for local edits and conflicts, and 7 for flags that
-are dropped, no longer translate or wait in the pending change of an earlier import.")]
+are refused, are dropped or wait in the pending change of an earlier import.")]
 pub struct ImportCommand {
     /// The vendor
     #[arg(long, value_enum, value_name = "VENDOR")]
@@ -54,7 +56,7 @@ pub struct ImportCommand {
     /// The vendor's environment, for a file that holds several
     #[arg(long, value_name = "NAME")]
     from_env: Option<String>,
-    /// The SDK that your programs use now, where a vendor's SDKs differ
+    /// The SDK that your programs use now, where a vendor's SDKs differ. The first import of a flagd split needs flagd's version
     #[arg(long, value_enum, value_delimiter = ',')]
     sdk: Vec<Sdk>,
     /// A name for the vendor's project, if you import several. Default: the prefix, or "default"
@@ -75,86 +77,84 @@ pub struct ImportCommand {
     /// Overwrite local edits and the objects of other sources. Kill switches stay
     #[arg(long)]
     force: bool,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
     #[command(flatten)]
     why: WriteArgs,
 }
 
+/// An import, with its latest plan.
+struct Run<'a> {
+    command: &'a ImportCommand,
+    /// The name and the text of the vendor's file.
+    file: (String, String),
+    /// Those in the directory of `--out`.
+    files: Files,
+    planned: Option<Planned>,
+}
+
+struct Planned {
+    plan: Plan,
+    report: ImportReport,
+    /// How the reasons begin: of the switches, and of the other writes.
+    reasons: [String; 2],
+    /// Why Pennon will differ from the vendor. A pending change that was asked for is no such reason.
+    difference: Option<Failure>,
+}
+
 impl ImportCommand {
     pub async fn run(self, context: &CliContext) -> Result<(), Failure> {
-        let mut import = self.read()?;
         let files = match &self.out {
             Some(root) if root.join("environments").exists() || root.join("flags").exists() => {
                 Files::read(root)?
             }
             _ => Files::default(),
         };
-        let existing = match self.out {
-            Some(_) => in_files(&files, &import),
-            None => in_cluster(context, &import).await?,
+        let mut run = Run {
+            command: &self,
+            file: read_text(&self.file)?,
+            files,
+            planned: None,
         };
-        let mut plan = import.plan(&existing);
-        let reasons = [import.switch_reason(), import.reason()];
-        drop((existing, import));
-        if self.out.is_some() || self.why.is_scheduled() {
-            plan.join();
-        }
-        let mut report = plan.report();
-        let terminal = &context.terminal;
-        if terminal.is_table() {
-            preview::show(terminal, &plan, &report)?;
-        }
-        if self.out.is_none() {
-            change_sets(&plan.switches)
-                .consent(context, &self.why.unapproved(), Question::Never, self.yes)
-                .await?;
-            let sets = change_sets(&plan.writes);
-            sets.announce(context);
-            let question = Question::Own("Import?", "nothing was changed; use --yes to import");
-            sets.consent(
-                context,
-                &self.why,
-                question.unless(self.yes || report.changes.is_empty()),
-                self.yes,
-            )
-            .await
-            .map_err(|failure| failure.with_places(|pointer| plan.place(pointer)))?;
-        }
-        // Before the writes may become a pending change, which is what was asked for.
-        let in_sync = preview::check_in_sync(&plan, self.force, self.prune);
-        let mut deferred = None;
-        let done = match &self.out {
-            _ if report.changes.is_empty() => "nothing to change".into(),
-            _ if self.why.is_dry_run() => DRY_RUN.into(),
-            Some(root) => save(root, &files, &plan)?,
+        let (outcome, review) = match &self.out {
+            Some(_) => {
+                run.plan(context).await?;
+                (Outcome::DryRun, Review::default())
+            }
             None => {
-                deferred = self.write(context, reasons, &mut plan, &mut report).await?;
-                format!("imported as version {}", report.version.unwrap_or_default())
+                let submitted = submit(context, &self.why, &LiveArgs::default(), &mut run).await?;
+                (submitted.outcome, submitted.review)
             }
         };
-        match (terminal.is_table(), deferred) {
-            (true, Some(body)) => pending::report(context, &body, &decode(&body)?).await?,
-            (true, None) => {
-                warnings::report(terminal, &report.warnings);
+        let Planned { plan, report, .. } = run.planned();
+        let terminal = &context.terminal;
+        let done = match (&outcome, &self.out) {
+            _ if report.changes.is_empty() => "nothing to change".into(),
+            _ if self.why.is_dry_run() => DRY_RUN.into(),
+            (_, Some(root)) => save(root, &run.files, plan)?,
+            _ => format!("imported as version {}", report.version.unwrap_or_default()),
+        };
+        let mut body = review.added_to(json!(report));
+        match &outcome {
+            Outcome::Pending(deferred) => {
+                body["change"] = json!(deferred.written.change);
+                pending::report(context, &body, &deferred.written, &review).await?;
+            }
+            _ if terminal.is_table() => {
+                warnings::report(terminal, &review.unseen(&report.warnings));
                 done.lines()
                     .try_for_each(|line| terminal.line(shown(line)))?;
             }
-            (false, deferred) => {
-                let mut body = json!(report);
-                if let Some(change) = deferred.as_ref().and_then(|body| body.get("change")) {
-                    body["change"] = change.clone();
-                }
-                terminal.value(&body)?;
-            }
+            _ => terminal.value(&body)?,
         }
-        in_sync.and(delivery::report(context, report.delivery))
+        let delivered = delivery::report(context, report.delivery.clone());
+        match run.planned.and_then(|planned| planned.difference) {
+            Some(difference) => Err(difference),
+            None => delivered,
+        }
     }
 
-    fn read(&self) -> Result<Import, Failure> {
+    fn options(&self) -> Result<Options, Failure> {
         let environment = self.env.env.parse();
-        let options = Options {
+        Ok(Options {
             vendor: self.from,
             sdks: self.sdk.clone(),
             environment: environment.map_err(|why| Failure::usage(format!("--env: {why}")))?,
@@ -164,87 +164,178 @@ impl ImportCommand {
             project: self.project.clone(),
             force: self.force,
             prune: self.prune,
-        };
-        let (name, text) = read_text(&self.file)?;
-        Import::read(&text, options).map_err(|why| {
-            let failure = Failure::usage(match why.option() {
-                Some(option) => format!("--{option} {why}"),
-                None => format!("cannot import {name}: {why}"),
-            });
-            match why {
-                ImportError::File(ReadError::Environment { .. }) => {
-                    failure.hint("Choose one with --from-env.")
-                }
-                _ => failure,
-            }
         })
     }
+}
 
-    /// Writes the plan to the cluster. Returns the response if the writes became a pending change.
-    async fn write(
+impl Run<'_> {
+    fn planned(&self) -> &Planned {
+        let planned = self.planned.as_ref();
+        planned.unwrap_or_else(|| unreachable!("every path plans first"))
+    }
+
+    /// Makes and draws a new plan.
+    async fn plan(&mut self, context: &CliContext) -> Result<(), Failure> {
+        let command = self.command;
+        let (name, text) = &self.file;
+        let import =
+            Import::read(text, command.options()?).map_err(|why| unreadable(name, &why))?;
+        let existing = match command.out {
+            Some(_) => in_files(&self.files, &import),
+            None => in_cluster(context, &import).await?,
+        };
+        let import = import.with_generation(text, &existing);
+        let mut import = import.map_err(|why| unreadable(name, &why))?;
+        let mut plan = import.plan(&existing);
+        if command.out.is_some() || command.why.is_scheduled() {
+            plan.join();
+        }
+        let report = plan.report();
+        if context.terminal.is_table() {
+            preview::show(&context.terminal, &plan, &report)?;
+        } else if !command.why.yes && !command.why.is_dry_run() && command.out.is_none() {
+            preview::show(&Terminal::aside(), &plan, &report)?;
+        }
+        self.planned = Some(Planned {
+            difference: preview::check_in_sync(&plan, command.force, command.prune).err(),
+            plan,
+            report,
+            reasons: [import.switch_reason(), import.reason()],
+        });
+        Ok(())
+    }
+}
+
+impl Submission for Run<'_> {
+    /// The report has the result.
+    type Written = ();
+
+    async fn propose(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        _: bool,
+    ) -> Result<Proposal, Failure> {
+        self.plan(context).await?;
+        let Planned { plan, report, .. } = self.planned();
+        let sets = change_sets(&plan.writes);
+        sets.announce(context);
+        let reviewed = sets.review(context, args).await;
+        let mut preview = reviewed.map_err(|one| one.with_places(|pointer| plan.place(pointer)))?;
+        plan.name_places(&mut preview.warnings);
+        if !plan.switches.is_empty() {
+            let switches = change_sets(&plan.switches);
+            let of_switches = switches.review(context, &args.unapproved()).await?;
+            // The others are about the policies, which a switch does not change.
+            let warnings = of_switches.warnings.into_iter();
+            preview
+                .warnings
+                .extend(warnings.filter(|one| one.pointer.is_empty()));
+            preview.movers = preview.movers.or(of_switches.movers);
+            // The switches go first, and would themselves put the review out of date. Each write has its own precondition.
+            preview.fingerprint = None;
+        }
+        preview.only_stops = plan.writes.is_empty().then_some(true);
+        let question = Some(Question::Always("Import?")).filter(|_| !report.changes.is_empty());
+        Ok(Proposal { preview, question })
+    }
+
+    async fn count_reads(
         &self,
         context: &CliContext,
-        [switch_reason, reason]: [String; 2],
-        plan: &mut Plan,
-        report: &mut ImportReport,
-    ) -> Result<Option<Value>, Failure> {
-        if !plan.switches.is_empty() {
-            let why = self.why.unapproved().beginning(&switch_reason);
-            let why = if plan.writes.is_empty() {
-                why
-            } else {
-                why.committed()
-            };
-            let Posted { written, .. } = change_sets(&plan.switches)
-                .post(context, &why, false)
-                .await?;
-            let versions = written
-                .results
-                .iter()
-                .map(|result| (result.object.key.as_str(), result.version.get()));
-            let versions = BTreeMap::from_iter(versions);
-            plan.switched(|object| {
-                versions
-                    .get(object.key())
-                    .copied()
-                    .filter(|_| object.kind() == Kind::Policy)
-            });
-            report.version = Some(written.version);
-            report.delivery = written.delivery;
-            // The others are about the policies, which a switch does not change.
-            report.warnings = written
-                .warnings
-                .into_iter()
-                .filter(|one| one.pointer.is_empty())
-                .collect();
+        args: &WriteArgs,
+        preview: &Preview,
+    ) -> Result<LiveReview, Failure> {
+        let sets = change_sets(&self.planned().plan.writes);
+        sets.count_reads(context, args, preview).await
+    }
+
+    async fn write(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        review: &Review,
+    ) -> Result<Outcome<()>, Failure> {
+        let Some(planned) = &mut self.planned else {
+            unreachable!("the review has planned");
+        };
+        if !planned.plan.switches.is_empty() {
+            planned.switch_off(context, args).await?;
         }
-        if plan.writes.is_empty() {
-            return Ok(None);
+        if planned.plan.writes.is_empty() {
+            return Ok(Outcome::Written(()));
         }
-        let why = self.why.beginning(&reason);
-        let posted = change_sets(&plan.writes).post(context, &why, false).await;
+        planned.write_rest(context, args, review).await
+    }
+}
+
+impl Planned {
+    /// Commits the switches at once, even if the rest waits for an approval.
+    async fn switch_off(&mut self, context: &CliContext, args: &WriteArgs) -> Result<(), Failure> {
+        let Self { plan, report, .. } = self;
+        let mut args = args.unapproved().beginning(&self.reasons[0]);
+        if !plan.writes.is_empty() {
+            args = args.committed();
+        }
+        let sets = change_sets(&plan.switches);
+        let Posted { written, .. } = sets.post(context, &args, None).await?;
+        let results = written.results.iter();
+        let versions = results.map(|result| (result.object.key.as_str(), result.version.get()));
+        let versions = BTreeMap::from_iter(versions);
+        plan.switched(|object| {
+            let version = versions.get(object.key()).copied();
+            version.filter(|_| object.kind() == Kind::Policy)
+        });
+        report.version = Some(written.version);
+        report.delivery = written.delivery;
+        report.warnings = written.warnings;
+        report.warnings.retain(|one| one.pointer.is_empty());
+        Ok(())
+    }
+
+    async fn write_rest(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        review: &Review,
+    ) -> Result<Outcome<()>, Failure> {
+        let Self { plan, report, .. } = self;
+        let args = args.beginning(&self.reasons[1]);
+        let sets = change_sets(&plan.writes);
+        let posted = sets.post(context, &args, review.fingerprint()).await;
         let posted = posted.map_err(|failure| {
             let failure = failure.with_places(|pointer| plan.place(pointer));
-            plan.switched_note()
-                .into_iter()
-                .fold(failure, Failure::hint)
+            let notes = plan.switched_note().into_iter();
+            notes.fold(failure, Failure::hint)
         })?;
         if let Some(written) = posted.pending {
             plan.deferred(&written.pending);
             plan.judge(report);
             report.version = Some(written.version);
-            report.pending = Some(written.pending);
-            report.warnings.extend(written.warnings);
-            return Ok(Some(posted.json));
+            report.pending = Some(written.pending.clone());
+            report.warnings.extend_from_slice(&written.warnings);
+            let json = posted.json;
+            return Ok(Outcome::Pending(Box::new(Deferred { written, json })));
         }
         let mut written = posted.written;
-        if context.terminal.is_table() {
-            plan.name_places(&mut written.warnings);
-        }
+        plan.name_places(&mut written.warnings);
         report.version = Some(written.version);
         report.warnings.extend(written.warnings);
         report.delivery = written.delivery;
-        Ok(None)
+        Ok(Outcome::Written(()))
+    }
+}
+
+fn unreadable(name: &str, why: &ImportError) -> Failure {
+    let failure = Failure::usage(match why.option() {
+        Some(option) => format!("--{option} {why}"),
+        None => format!("cannot import {name}: {why}"),
+    });
+    match why {
+        ImportError::File(ReadError::Environment { .. }) => {
+            failure.hint("Choose one with --from-env.")
+        }
+        _ => failure,
     }
 }
 

@@ -151,8 +151,10 @@ impl Mirror {
         if !changed.is_empty() {
             // Saving a file is the developer's word, also on a kill switch, a flag in use and stored data.
             let mut why = WriteArgs::default().or("loaded by pennon dev".into());
-            (why.base, why.remove_in_use, why.delete_data) = (Some(cluster.version), true, true);
-            let posted = ChangeSets::new(writes).post(context, &why, false).await;
+            why.remove_in_use = true;
+            why.delete_data = true;
+            let sets = ChangeSets::new(writes).based_on(Some(cluster.version));
+            let posted = sets.post(context, &why, None).await;
             let posted = posted.map_err(|failure| {
                 let path = |object| Some(self.root.join(&files.objects.get(object)?.path));
                 let paths = Vec::from_iter(changed.iter().map(|object| (object, path(object))));

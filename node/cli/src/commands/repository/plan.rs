@@ -167,7 +167,7 @@ impl Plan {
             );
         }
         let failure = failure.hint(
-            "Use --keep to keep these changes and apply the rest, or --force to overwrite them.",
+            "Use --keep to merge the files with these changes, or --force to overwrite them.",
         );
         // An export would bring back the files that were deleted.
         Some(match prunes {
@@ -178,7 +178,8 @@ impl Plan {
 
     pub(super) fn change_sets(&self) -> ChangeSets<'_> {
         ChangeSets::new(self.differences.iter().map(Difference::write).collect())
-            .recording(&self.records)
+            .of_files(&self.records)
+            .based_on(self.base)
     }
 
     /// A refusal with the files in the place of numbers.

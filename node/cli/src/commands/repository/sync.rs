@@ -5,11 +5,11 @@ use std::path::Path;
 use clap::Args;
 use pennon_client::api::{SyncConflict, SyncRequest};
 
-use super::apply::Options;
+use super::apply::Run;
 use super::files::Files;
 use super::merge::{self, Merge};
 use super::plan::Plan;
-use super::{DirectoryArgs, check_markdown, run, without_review};
+use super::{DirectoryArgs, check_markdown, without_review};
 use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
@@ -43,10 +43,6 @@ pub struct SyncCommand {
     #[arg(long, requires = "dry_run")]
     markdown: bool,
 
-    /// Skip the confirmation prompt
-    #[arg(short, long)]
-    yes: bool,
-
     #[command(flatten)]
     why: WriteArgs,
 
@@ -56,20 +52,17 @@ pub struct SyncCommand {
 
 pub async fn sync(command: SyncCommand, context: CliContext) -> Result<(), Failure> {
     check_markdown(&context, command.markdown)?;
-    let planned = command.plan(&context).await;
-    let (mut plan, conflict) = without_review(&context, command.markdown, planned)?;
-    let options = Options {
-        why: command.why.applying_files().with_base(plan.base),
-        live: command.live,
-        yes: command.yes,
-        atomic: true,
-        markdown: command.markdown,
+    let make_plan = async || {
+        let planned = command.plan(&context).await;
+        without_review(&context, command.markdown, planned)
     };
-    run(&context, &mut plan, &options, conflict).await?;
+    let mut run = Run::new(make_plan, &command.live, command.markdown);
+    run.run(&context, &command.why).await?;
+    let plan = run.plan;
     if plan.left.is_empty() {
         return Ok(());
     }
-    let outcome = match options.why.is_dry_run() {
+    let outcome = match command.why.is_dry_run() {
         true => "some files would be left for a later run",
         false => "any other files were applied, but some are left for a later run",
     };

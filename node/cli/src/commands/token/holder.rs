@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::{Change, Object, ObjectName, Token};
+use pennon_client::api::{Change, Object, ObjectName, Token, ops};
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
@@ -72,7 +72,10 @@ pub(super) async fn revoke(
         let token = ObjectName::new(Kind::Token.as_str(), None, &one.key);
         Change::new(token, None, Some(one.version))
     }));
-    let written = write::post(context, &json!(deletions), why).await?;
+    let post = ops::PostChanges::new(&json!(deletions));
+    let Some(written) = write::stop(context, post, why).await? else {
+        return Ok(());
+    };
     let (is_person, _) = *only;
     let terminal = &context.terminal;
     let revoked = counted(deletions.len(), if is_person { "sign-in" } else { "token" });
@@ -84,5 +87,5 @@ pub(super) async fn revoke(
     if is_person {
         terminal.note(AT_THE_PROVIDER);
     }
-    delivery::report(context, written.into_inner().delivery)
+    delivery::report(context, written.delivery.clone())
 }

@@ -69,7 +69,10 @@ impl KnownToken {
                 Expected::Absent
             }
         };
-        let written = why.write(context, &name, Some(&value), expected).await?;
+        let Some(written) = write::put_expecting(context, &name, &value, expected, why).await?
+        else {
+            return Ok(());
+        };
         let verb = if stored.is_some() {
             "updated"
         } else {

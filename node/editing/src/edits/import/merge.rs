@@ -27,7 +27,7 @@ pub(super) const POLICY_FIELDS: [&str; 5] = [
     "off_variant",
 ];
 /// The field of a policy's record for the SDKs that its translation followed.
-const SDKS: &str = "sdk";
+pub(super) const SDKS: &str = "sdk";
 pub(super) const SEGMENT_FIELDS: [&str; 3] = ["included", "excluded", "rules"];
 
 impl Planner<'_> {
@@ -116,8 +116,9 @@ impl Planner<'_> {
 
     pub(super) fn refused(&self, object: &ObjectId, why: &str) -> Verdict {
         let mut verdict = Verdict::new(Status::Refused, why);
-        if object.kind() == Kind::Policy && self.is_imported(object) {
-            verdict.differs = true;
+        // After the switch to Pennon, a flag that was never imported serves the default in the code.
+        verdict.differs = object.kind() == Kind::Policy;
+        if verdict.differs && self.is_imported(object) {
             verdict.details.push(
                 match self
                     .value(object)
@@ -327,7 +328,7 @@ impl Planner<'_> {
         }
         let force = self.import.options.force;
         let mut record = self.base(object);
-        let sdks = self.import.sdks();
+        let sdks = super::recorded_sdks(&self.import.options.sdks);
         if record.knows(SDKS) && !record.has(SDKS, &sdks) && current != vendor && !force {
             let why = "the last import named other SDKs, so subjects could move; name the same";
             return verdict.hold(why.into());

@@ -20,8 +20,7 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::ValueEnum;
-use pennon_evaluator::document::{Flag, IMPORTED};
+use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy};
 use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, ProjectError, check_project_name};
 use pennon_import::{ReadError, Sdk, Translation, Vendor};
 use pennon_raft_store::command::{Kind, ObjectId};
@@ -32,8 +31,10 @@ use serde_json::{Value, json};
 use self::existing::Elsewhere;
 pub use self::existing::Existing;
 pub(crate) use self::existing::named_variants;
+use self::merge::SDKS;
 use self::plan::Verdict;
 pub use self::plan::{Plan, Status, Write};
+use self::record::Record;
 use crate::compact::Compact;
 use crate::stored::variant_flag_key;
 
@@ -63,6 +64,11 @@ pub enum ImportError {
     File(#[from] ReadError),
     #[error("takes at most one generation, which must be one of {}", .0.name())]
     Sdks(Vendor),
+    #[error(
+        "must name your version of flagd, because each splits the subjects of {0} differently: \
+         flagd-before-0.15, flagd-0.15-0.18 or flagd-0.19"
+    )]
+    Generation(String),
     #[error("must have 1 to {SOURCE_LEN_MAX} bytes and no control characters")]
     Source,
     #[error("must be the start of a key: {0}")]
@@ -76,7 +82,7 @@ impl ImportError {
     pub fn option(&self) -> Option<&'static str> {
         match self {
             Self::File(_) => None,
-            Self::Sdks(_) => Some("sdk"),
+            Self::Sdks(_) | Self::Generation(_) => Some("sdk"),
             Self::Source => Some("source"),
             Self::Prefix(_) => Some("prefix"),
             Self::Project(_) => Some("project"),
@@ -111,6 +117,19 @@ impl Options {
     }
 }
 
+/// The SDKs whose behaviour a translation follows, as a record has them. It is stored, so it must never change.
+fn recorded_sdks<'a>(sdks: impl IntoIterator<Item = &'a Sdk>) -> Value {
+    let names = sdks.into_iter().filter_map(|sdk| match sdk {
+        Sdk::FlagdV1 => Some("flagd-v1"),
+        Sdk::FlagdV2 => None,
+        Sdk::FlagdV3 => Some("flagd-v3"),
+        Sdk::UnleashLegacy => Some("unleash-legacy"),
+        Sdk::Python => Some("python"),
+        Sdk::Node => Some("node"),
+    });
+    json!(BTreeSet::from_iter(names))
+}
+
 /// A translated file, ready to be planned.
 pub struct Import {
     options: Options,
@@ -132,6 +151,39 @@ impl Import {
             options,
             translation,
             source,
+        })
+    }
+
+    /// Reads the text again as the generation of flagd that its source was imported with, unless the options name one.
+    /// Fails if a split then has none.
+    pub fn with_generation(self, text: &str, existing: &Existing) -> Result<Self, ImportError> {
+        let is_named = |generation| self.options.sdks.contains(generation);
+        if self.options.vendor != Vendor::Flagd || Sdk::FLAGD_GENERATIONS.iter().any(is_named) {
+            return Ok(self);
+        }
+        if let Some(generation) = self.recorded_generation(existing) {
+            let mut options = self.options;
+            options.sdks.push(generation);
+            return Self::read(text, options);
+        }
+        let mut flags = self.translation.flags.iter();
+        match flags.find(|(_, one)| one.as_ref().is_ok_and(|one| one.lacks_generation)) {
+            Some((key, _)) => Err(ImportError::Generation(key.clone())),
+            None => Ok(self),
+        }
+    }
+
+    fn recorded_generation(&self, existing: &Existing) -> Option<Sdk> {
+        let objects = existing.objects.iter();
+        let mut policies = objects.filter(|(object, _)| object.kind() == Kind::Policy);
+        policies.find_map(|(object, (_, value))| {
+            let record = Record::read(object, value).filter(|one| one.source == self.source)?;
+            let has_split = || Policy::from_json(value).is_ok_and(|one| one.rollouts().count() > 0);
+            Sdk::FLAGD_GENERATIONS.into_iter().find(|generation| {
+                let sdks = recorded_sdks(self.options.sdks.iter().chain([generation]));
+                // A record cannot tell the second generation from none, and only a split had to have one.
+                record.has(SDKS, &sdks) && (*generation != Sdk::FlagdV2 || has_split())
+            })
         })
     }
 
@@ -202,13 +254,6 @@ impl Import {
 
     fn segment(&self, key: &str) -> ObjectId {
         ObjectId::segment(self.environment().clone(), key)
-    }
-
-    /// The SDKs whose behaviour the translation follows, as a record has them.
-    fn sdks(&self) -> Value {
-        let chosen = self.options.sdks.iter().filter(|sdk| **sdk != Sdk::FlagdV2);
-        let names = chosen.filter_map(|sdk| Some(sdk.to_possible_value()?.get_name().to_owned()));
-        json!(BTreeSet::from_iter(names))
     }
 
     fn tag(&self) -> String {

@@ -39,6 +39,8 @@ enum Audience {
 enum Wish {
     Percent(Option<Audience>, Variant, u8),
     AddRule(Audience, Variant, u8),
+    /// Adds a rule that names the off variant.
+    Block(Audience),
     /// Adds a value to the rule's condition.
     Widen(Audience),
     MoveFirst(Audience),
@@ -295,7 +297,8 @@ fn random_command(random: &mut StdRng, variants: usize) -> Command {
     let wish = match random.random_range(0..16) {
         0..3 => Wish::Percent(None, variant, percent),
         3..5 => Wish::Percent(Some(audience), variant, percent),
-        5..9 => Wish::AddRule(audience, variant, percent),
+        5..8 => Wish::AddRule(audience, variant, percent),
+        8 => Wish::Block(audience),
         9 => Wish::Widen(audience),
         10 => Wish::MoveFirst(audience),
         11 => Wish::RemoveRule(audience),

@@ -3,6 +3,7 @@
 mod accuracy;
 mod lists;
 mod sentences;
+mod truth;
 mod unreached;
 
 use pennon_client::api::Movers;
@@ -411,10 +412,7 @@ fn a_gate_learns_the_share_that_moves_whatever_the_attributes() {
         (None, policy(&[], 20.0), 20.0),
     ] {
         let world = world(Vec::from_iter(before.map(own)));
-        let (plans, _) = world
-            .editor()
-            .live(request(own(after.clone())), false)
-            .unwrap();
+        let (plans, _) = world.editor().live(request(own(after.clone()))).unwrap();
         assert_eq!(
             plans[0].flags[0].general.unwrap().percent,
             expected,

@@ -131,12 +131,6 @@ fn a_lapse_says_what_will_not_happen_and_how_to_schedule_it_again() {
             "serve 50% true / 50% false if country is DE",
             "flag rollout f off=50 on=50 --rule 1",
         ),
-        (
-            json!({"op": "remove_targets", "subjects": ["Big Co"]}),
-            target("off"),
-            "stop targeting \"Big Co\"",
-            "flag target f 'Big Co' --remove",
-        ),
     ] {
         let mut world = started(serving("on"));
         edit(
@@ -205,13 +199,14 @@ fn a_guarded_rollout_from_0_percent_chooses_new_subjects_by_the_same_attribute()
 }
 
 #[test]
-fn a_new_split_of_subject_keys_names_the_attribute_of_the_flag() {
-    for (bucket_by, warns) in [(None, true), (Some("org"), false)] {
-        let mut world = started(by_org(30));
-        let rule = json!({"op": "add_rule", "when": germans(), "percentages": {"on": 60}, "bucket_by": bucket_by});
-        let said = messages(&edit(&mut world, rule), "other-attribute");
-        assert_eq!(said.contains("--bucket-by org"), warns, "{said}");
-    }
+fn a_file_with_a_new_split_of_subject_keys_names_the_attribute_of_the_flag() {
+    let mut world = started(by_org(30));
+    let mut policy = by_org(30);
+    let weights = json!([{"variant": "on", "weight": 1}, {"variant": "off", "weight": 1}]);
+    policy["enabled"] = true.into();
+    policy["rules"] = json!([{"when": germans(), "serve": {"rollout": {"weights": weights}}}]);
+    let done = world.commit(vec![put(policy_id(HERE), policy)]).unwrap();
+    assert!(messages(&done, "other-attribute").contains("the flag splits by org"));
 }
 
 #[test]

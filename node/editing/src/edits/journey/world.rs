@@ -34,7 +34,7 @@ use crate::present::named;
 use crate::removals::{Removal, removals};
 use crate::retentions::{self, EventLimits};
 use crate::warnings::consequences;
-use crate::{lint, projects, stored};
+use crate::{lint, projects, splits, stored};
 
 pub(super) const ENVIRONMENTS: [&str; 2] = ["staging", "production"];
 pub(super) const COUNTRIES: [&str; 3] = ["DE", "FR", "US"];
@@ -407,13 +407,17 @@ impl World {
     }
 
     pub(super) fn start_rollout(&mut self, object: &ObjectId, ramp: &Value) -> Option<Done> {
+        let mut ramp = Ramp::parse(&ramp.to_string()).ok();
+        if let Some(ramp) = &mut ramp {
+            splits::complete_rollout(&self.machine, object, ramp);
+        }
         let change = build!(PendingChange {
             writes: vec![self.with_placeholder(PendingWrite::new(
                 object,
                 PendingOp::Rollout,
                 Value::Null
             ))],
-            rollout: Ramp::parse(&ramp.to_string()).ok()
+            rollout: ramp
         });
         self.commit(vec![
             PendingAction::Create(change.into()).into_write("new", Expected::Any),
@@ -592,9 +596,20 @@ impl World {
             let name = api::ObjectName::deserialize(change).unwrap();
             let environment = name.environment.map(|key| key.parse().unwrap());
             let object = ObjectId::new(name.kind.parse().unwrap(), environment, &name.key).unwrap();
-            match &change["value"] {
-                Value::Null => write(object, Operation::Delete),
-                value => put(object, value),
+            let value = &change["value"];
+            let action = |action: PendingAction| action.into_write(&name.key, Expected::Any);
+            match change["op"].as_str().unwrap() {
+                "put" => put(object, value),
+                "delete" => write(object, Operation::Delete),
+                "members" => write(
+                    object,
+                    Operation::Members(Deserialize::deserialize(value).unwrap()),
+                ),
+                "cancel" => action(PendingAction::Cancel),
+                "spare" => action(PendingAction::Spare(
+                    Deserialize::deserialize(value).unwrap(),
+                )),
+                other => panic!("unknown op {other}"),
             }
         });
         writes.collect()

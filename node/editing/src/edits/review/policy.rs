@@ -1,17 +1,21 @@
 //! Typed edits and drafts of a policy.
 
+use std::collections::BTreeSet;
+
 use pennon_client::api;
+use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
-use pennon_raft_store::merge::merge;
-use pennon_raft_store::plan::{Operation, RequestedWrite};
-use pennon_raft_store::values::Ramp;
+use pennon_raft_store::merge::{merge, merge_overwriting};
+use pennon_raft_store::plan::{Operation, RequestedWrite, scheduled_removals};
+use pennon_raft_store::values::{PendingAction, Ramp, SparedTargets};
 use serde_json::{Value, json};
 
 use super::Editor;
 use crate::edits::buckets::Layout;
-use crate::edits::targeting::{initial_policy, insertion_point};
+use crate::edits::draft::Unplaced;
+use crate::edits::targeting::{Edit, block_point, initial_policy, insertion_point, is_block};
 use crate::edits::typed::{Applied, PolicyEdits};
 use crate::edits::{EditError, Edited, draft, notes, rule_shares};
 use crate::managed::Owners;
@@ -32,7 +36,10 @@ impl Editor {
     /// Reviews typed edits. With a time, they follow the changes that are scheduled before it.
     pub fn edit(&self, edit: &api::FlagEdit) -> Result<api::Preview, EditError> {
         let object = self.object(Kind::Policy, Some(&edit.environment), &edit.flag)?;
-        let preview = self.review_edits(&object, PolicyEdits::read(self, &object, &edit.edits)?)?;
+        let edits = PolicyEdits::read(self, &object, &edit.edits)?;
+        let mut preview = self.review_edits(&object, edits)?;
+        // A typed edit splits by another attribute only if it names one.
+        preview.warnings.retain(|one| !one.is(Code::OtherAttribute));
         Ok(self.noting_schedules(&object, preview))
     }
 
@@ -67,6 +74,7 @@ impl Editor {
         object: &ObjectId,
         edits: PolicyEdits,
     ) -> Result<api::Preview, EditError> {
+        let actions = self.sparing(object, &edits);
         let Applied {
             values,
             base,
@@ -74,7 +82,7 @@ impl Editor {
         } = self.apply_edits(object, edits, self.deferral.at_ms)?;
         let (Some(base), true) = (base, values.contains_key(object)) else {
             let values = values.into_iter().collect();
-            return self.review(Edited { values, notes });
+            return self.review_with(Edited { values, notes }, actions, Naming::None, None);
         };
         // It builds on scheduled changes, so it may equal the stored value, and depends on no version of that.
         let mut preview = build!(api::Preview { warnings: notes });
@@ -89,6 +97,37 @@ impl Editor {
             writes.push(RequestedWrite::new(one, operation, Expected::Any));
         }
         self.complete(preview, writes, Naming::None)
+    }
+
+    /// Takes the subjects that edits target out of scheduled removals. The leader does that for those whose target changes, but
+    /// it cannot see the others in a new value.
+    pub fn sparing(&self, object: &ObjectId, edits: &PolicyEdits) -> Vec<RequestedWrite> {
+        let mut targeted = BTreeSet::new();
+        for edit in &edits.edits {
+            if let Edit::Target {
+                subjects,
+                variant: Some(_),
+            } = edit
+            {
+                targeted.extend(subjects.iter().cloned());
+            }
+        }
+        let Some(environment) = object.environment().filter(|_| !self.deferral.waits()) else {
+            return Vec::new();
+        };
+        let mut actions = Vec::new();
+        for (key, change) in self.view.pending_on(object) {
+            let subjects = &scheduled_removals(&self.view, change, object) & &targeted;
+            if !subjects.is_empty() {
+                let spared = SparedTargets {
+                    environment: environment.clone(),
+                    flag: object.key().into(),
+                    subjects,
+                };
+                actions.push(PendingAction::Spare(spared).into_write(key, Expected::Any));
+            }
+        }
+        actions
     }
 
     /// The notes on a new value. The planner reports one that is malformed.
@@ -142,11 +181,13 @@ impl Editor {
                 notes.extend(layout.inherit(&current, &mut policy, place));
             }
             let owners = Owners::of(&self.view, &object, &current.rules);
-            for at in unplaced {
+            for Unplaced { at, names_variant } in unplaced {
                 let rule = policy.rules.remove(at);
-                policy
-                    .rules
-                    .insert(insertion_point(&policy.rules[..at], &owners), rule);
+                let place = match names_variant && is_block(&rule, &flag) {
+                    true => block_point(&policy.rules[..at], &flag),
+                    false => insertion_point(&policy.rules[..at], &owners),
+                };
+                policy.rules.insert(place, rule);
             }
             // A draft that began with a placeholder has chosen its default only by changing or enabling it.
             if is_placeholder
@@ -158,6 +199,8 @@ impl Editor {
                 notes.extend(notes::of_placeholder(&flag, &policy));
             }
             if overwrites && !written.is_null() {
+                let merged = merge_overwriting(&base, &policy.to_json_like(&value), &written);
+                policy = Policy::from_json(&merged)?;
                 self.keep_managed(&layout, &current, &owners, &mut policy);
             }
             value = policy.to_json_like(&value);

@@ -9,10 +9,13 @@ use pennon_raft_store::command::{
     CompiledChange, Item, Kind, ObjectId, Origin, Outcome, Refusal, Verdict, Write,
 };
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{DraftBatch, Operation, Planned, Request, check_projects};
+use pennon_raft_store::plan::{
+    DraftBatch, Operation, Planned, Request, RequestedWrite, check_projects,
+};
 use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::Editor;
+use crate::basis::Basis;
 use crate::edits::{EditError, effects, variants};
 use crate::live::{LivePlan, PlannedChange};
 use crate::movers::{headline, readers};
@@ -49,6 +52,7 @@ impl Editor {
         self.check_projects(&request)?;
         let asked = BTreeSet::from_iter(request.changes().map(|one| one.object.clone()));
         let mut preview = api::Preview::default();
+        self.add_basis(&mut preview, &request.writes);
         let run = self.run(request, naming, &mut preview)?;
         preview
             .warnings
@@ -63,11 +67,13 @@ impl Editor {
             let kind = object.kind();
             let is_implied = matches!(
                 kind,
-                Kind::Pending | Kind::Experiment | Kind::KillSwitch | Kind::Alert | Kind::Pause
+                Kind::Experiment | Kind::KillSwitch | Kind::Alert | Kind::Pause
             ) && !asked.contains(object);
+            // Warnings say what becomes of the other pending changes.
+            let is_record = matches!(kind, Kind::Pending | Kind::AppliedFile);
             if kind == Kind::Pending && std::mem::take(&mut is_action) {
                 self.add_pending(&mut preview, after, object);
-            } else if !is_implied && kind != Kind::AppliedFile && self.caller.may_see(object) {
+            } else if !is_implied && !is_record && self.caller.may_see(object) {
                 let [old, new] = [&self.view, after].map(|view| stored::value(view, object));
                 preview
                     .diffs
@@ -78,19 +84,6 @@ impl Editor {
         if !run.compiled.is_empty() || !asked.iter().any(|object| object.kind() == Kind::Pending) {
             self.add_effects(&mut preview, &run);
         }
-        let asks = |name: &String| has_setting(&self.view, name, "always_confirm");
-        // An application belongs to no environment, so only those that always ask do so for it.
-        let policies = readers::changed([&self.view, after])
-            .into_values()
-            .flatten();
-        for name in BTreeSet::from_iter(
-            policies.filter_map(|policy| Some(policy.environment()?.to_string())),
-        ) {
-            if asks(&name) {
-                add_if_protected(&mut preview, &self.view, &name);
-            }
-        }
-        preview.always_confirm = preview.protected.iter().any(asks).then_some(true);
         Ok(preview)
     }
 
@@ -196,12 +189,8 @@ impl Editor {
 
     /// The live reviews of a request, or of the start of the pending change that it creates. Fails as the request would.
     ///
-    /// The warnings quote the kill switches that it lifts. For `counts_future`, see `PlannedChange`.
-    pub fn live(
-        &self,
-        request: Request,
-        counts_future: bool,
-    ) -> Result<(Vec<LivePlan>, Vec<Warning>), EditError> {
+    /// The warnings quote the kill switches that it lifts.
+    pub fn live(&self, request: Request) -> Result<(Vec<LivePlan>, Vec<Warning>), EditError> {
         let mut preview = api::Preview::default();
         self.check_projects(&request)?;
         let Some(run) = self.run(request, Naming::None, &mut preview)? else {
@@ -233,14 +222,13 @@ impl Editor {
             loaded: &self.loaded,
             now_ms: self.now_ms,
             is_stored: false,
-            counts_future,
         };
         preview.warnings.retain(|one| one.is(Code::TurnsOn));
         Ok((change.plans(compiled), preview.warnings))
     }
 
     /// The live reviews of a stored change that has not started.
-    pub fn live_pending(&self, review: &Review<'_>, counts_future: bool) -> Vec<LivePlan> {
+    pub fn live_pending(&self, review: &Review<'_>) -> Vec<LivePlan> {
         let [earlier, own] = self.plan_steps(review);
         let change = PlannedChange {
             before: &self.view,
@@ -249,7 +237,6 @@ impl Editor {
             loaded: &self.loaded,
             now_ms: self.now_ms,
             is_stored: true,
-            counts_future,
         };
         change.plans([earlier.compiled, own.compiled].concat())
     }
@@ -260,6 +247,7 @@ impl Editor {
         request.origin.base = Some(self.view.version().get());
         let is_restore = request.onto.is_some();
         let mut preview = api::Preview::default();
+        self.add_basis(&mut preview, &request.writes);
         let draft = DraftBatch::on(&self.view).unbounded();
         if let Some(run) = self.run_on(draft, request, Naming::Index, &mut preview)?
             && extent == Extent::Effects
@@ -270,6 +258,14 @@ impl Editor {
             .warnings
             .extend(approval_required(&preview, is_restore));
         Ok(preview)
+    }
+
+    /// Adds what binds a confirmation of these writes to this review.
+    pub fn add_basis(&self, preview: &mut api::Preview, writes: &[RequestedWrite]) {
+        let basis = Basis::of(&self.view, &self.caller, writes);
+        preview.fingerprint = basis.as_ref().map(Basis::fingerprint);
+        preview.newest_kill_switch = basis.as_ref().and_then(Basis::newest_kill_switch);
+        preview.only_stops = basis.is_none().then_some(true);
     }
 
     /// Refuses a request as the leader would for its projects.
@@ -389,7 +385,9 @@ impl Editor {
         let mut written = Vec::from_iter(run.writes.iter().map(|write| write.object.clone()));
         // The pending change that a request creates is no consequence of it.
         let is_pending = |object: &ObjectId| object.kind() == Kind::Pending;
-        let acts = request.changes().any(|write| is_pending(&write.object));
+        let acts = request
+            .changes()
+            .any(|write| is_pending(&write.object) && !warnings::spares(write));
         if let Some(own) = written.iter().position(is_pending).filter(|_| acts) {
             written.remove(own);
         }
@@ -413,6 +411,12 @@ impl Editor {
                 .any(|one| one.environment == *environment)
                 || run.writes.iter().any(|one| one.object == object);
             if is_affected {
+                add_if_protected(preview, before, environment.as_str());
+            }
+        }
+        // An application belongs to no environment, but decides which of its flags a service gets.
+        for policy in readers::changed([before, after]).into_values().flatten() {
+            if let Some(environment) = policy.environment() {
                 add_if_protected(preview, before, environment.as_str());
             }
         }
@@ -496,13 +500,10 @@ impl Editor {
     }
 }
 
-fn has_setting(view: &Machine, environment: &str, name: &str) -> bool {
-    stored::value(view, &ObjectId::environment_object(environment))[name] == true
-}
-
 fn add_if_protected(preview: &mut api::Preview, view: &Machine, environment: &str) {
     let is_named = preview.protected.iter().any(|name| name == environment);
-    if !is_named && has_setting(view, environment, "protected") {
+    let settings = ObjectId::environment_object(environment);
+    if !is_named && stored::value(view, &settings)["protected"] == true {
         preview.protected.push(environment.into());
     }
 }

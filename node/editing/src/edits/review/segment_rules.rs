@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::Editor;
 use crate::edits::conditions::{self, Conditions};
-use crate::edits::targeting::insert;
+use crate::edits::targeting::{already_has, insert};
 use crate::edits::typed::{check_all_taken, required};
 use crate::edits::{EditError, Edited, invalid, note};
 use crate::stored;
@@ -47,12 +47,15 @@ fn apply(
     };
     match given.op.as_str() {
         "add_rule" => {
-            let when = conditions::read("when", required(&mut given.when, "when")?, notes)?;
-            insert(
-                rules,
-                build!(SegmentRule { when }),
-                given.position.take().unwrap_or(count + 1),
-            )?;
+            let when = conditions::read_new(required(&mut given.when, "when")?, notes)?;
+            let position = given.position.take().unwrap_or(count + 1);
+            let is_equal = |rule: &SegmentRule| {
+                rule.rollout.is_none() && conditions::are_same(&rule.when, &when)
+            };
+            match rules.iter().position(is_equal) {
+                Some(at) => notes.push(already_has(at)),
+                None => insert(rules, build!(SegmentRule { when }), position)?,
+            }
         }
         "change_rule" => {
             let rule = &mut rules[named()?];

@@ -14,6 +14,7 @@ use pennon_evaluator::json_kind;
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal, WriteResult};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
+use pennon_raft_store::values::PendingAction;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -91,6 +92,7 @@ pub(super) fn respond(asked: &[(ObjectId, bool)], submitted: Submitted) -> Answe
 /// Checks the caller's roles for the changes in the body, for a client that plans its own.
 pub(crate) async fn check(call: Call) -> Result<Answer, Problem> {
     let writes = read_writable(&call).await?.writes;
+    pending::acted_on(&call, &writes).await?;
     let read = read::global(&call, Consistency::Linearizable).await?;
     let request = Request::new(writes, write::origin(&call)?);
     preview::check_projects(&call, read.view.clone(), &request)?;
@@ -151,9 +153,12 @@ async fn read_writable(call: &Call) -> Result<ChangeSet, Problem> {
         return Err(Problem::refusal(&refusal, true));
     }
     let set = read_body(call, change_set).await?;
-    let mut objects = set.writes.iter().map(|write| &write.object).enumerate();
-    if let Some((at, object)) = objects.find(|(_, object)| !call.caller.may_write(object)) {
-        return Err(access::refused_write(&call.caller, at, object)); // I12
+    for (at, write) in set.writes.iter().enumerate() {
+        // An action needs the roles for what its pending change writes, which `write::check` looks up.
+        let is_action = matches!(write.operation, Operation::Pending(_));
+        if !is_action && !call.caller.may_write(&write.object) {
+            return Err(access::refused_write(&call.caller, at, &write.object)); // I12
+        }
     }
     Ok(set)
 }
@@ -381,6 +386,11 @@ impl<'a> Item<'a> {
         let object = item.object();
         let operation = item.operation();
         let expected = item.expected();
+        if let (Some(Operation::Pending(_)), Some(object)) = (&operation, &object)
+            && object.kind() != Kind::Pending
+        {
+            item.fault("op", "is allowed only for a pending change");
+        }
         let base = item
             .texts
             .remove("base")
@@ -465,19 +475,29 @@ impl<'a> Item<'a> {
                     serde_json::from_str(value).map_err(|why| self.fault("value", why.to_string()));
                 edit.ok().map(Operation::Members)
             }
-            ("put" | "members", None) => {
+            ("spare", Some(value)) => {
+                let spared =
+                    serde_json::from_str(value).map_err(|why| self.fault("value", why.to_string()));
+                Some(Operation::Pending(
+                    PendingAction::Spare(spared.ok()?).into(),
+                ))
+            }
+            ("put" | "members" | "spare", None) => {
                 self.fault("value", format!("the field \"value\" is required for {op}"));
                 None
             }
             ("delete", None | Some("null")) => Some(Operation::Delete),
-            ("delete", Some(_)) => {
-                self.fault("value", "must be omitted for delete");
+            ("cancel", None | Some("null")) => {
+                Some(Operation::Pending(PendingAction::Cancel.into()))
+            }
+            ("delete" | "cancel", Some(_)) => {
+                self.fault("value", format!("must be omitted for {op}"));
                 None
             }
             (other, _) => {
                 self.fault(
                     "op",
-                    format!("unknown op {other:?}; allowed: put, delete, members"),
+                    format!("unknown op {other:?}; allowed: put, delete, members, cancel, spare"),
                 );
                 None
             }

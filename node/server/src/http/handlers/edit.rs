@@ -40,10 +40,13 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         {
             return Err(Problem::conflict(&policy, expected, found, None));
         }
-        let applied = apply(&call, &view, &policy, body.edits.clone()).await?;
-        match submit(&call, &view, &policy, applied).await {
-            Err(problem) if problem.slug() == Slug::VersionConflict && retries.next().is_some() => {
-            }
+        let (applied, actions) = apply(&call, &view, &policy, body.edits.clone()).await?;
+        match submit(&call, &view, &policy, applied, actions).await {
+            // With `reviewed`, the caller has agreed only to what the edits did then.
+            Err(problem)
+                if problem.slug() == Slug::VersionConflict
+                    && call.param("reviewed").is_none()
+                    && retries.next().is_some() => {}
             answer => return answer,
         }
     }
@@ -83,14 +86,16 @@ async fn apply(
     view: &MachineView,
     policy: &ObjectId,
     edits: Vec<api::TargetingEdit>,
-) -> Result<Applied, Problem> {
+) -> Result<(Applied, Vec<RequestedWrite>), Problem> {
     let editor = preview::editor(call, view.clone(), Vec::new())?;
     let at_ms = pending::scheduled_ms(call)?;
     let policy = policy.clone();
     let applied = call.core()?.compute(move || {
-        PolicyEdits::read(&editor, &policy, &edits)
-            .and_then(|edits| editor.apply_edits(&policy, edits, at_ms))
-            .map_err(|why| preview::edit_problem(&editor, &why))
+        let problem = |why| preview::edit_problem(&editor, &why);
+        let edits = PolicyEdits::read(&editor, &policy, &edits).map_err(problem)?;
+        let actions = editor.sparing(&policy, &edits);
+        let applied = editor.apply_edits(&policy, edits, at_ms).map_err(problem)?;
+        Ok((applied, actions))
     });
     applied.await.map_err(|why| Problem::internal(&why))?
 }
@@ -100,6 +105,7 @@ async fn submit(
     view: &MachineView,
     policy: &ObjectId,
     applied: Applied,
+    actions: Vec<RequestedWrite>,
 ) -> Result<Answer, Problem> {
     let Applied {
         values,
@@ -117,6 +123,9 @@ async fn submit(
             unchanged(object),
         )
     }));
+    if !pending::is_deferred(call) {
+        writes.extend(actions);
+    }
     write::check(call, &writes, false).await?;
     if pending::is_deferred(call) {
         if !writes.is_empty() {

@@ -1,6 +1,6 @@
 //! Imports a vendor's file: plans it on a current view, and writes the plan as conditional change sets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
 use http::StatusCode;
@@ -54,20 +54,25 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
     let import = call.core()?.compute(move || {
         let too_large = |why| invalid("text", format!("{why}; pennon import reads larger files"));
         pennon_import::check_size(&request.text, values_max).map_err(too_large)?;
-        Import::read(&request.text, options).map_err(|why| unreadable(&why))
+        let import = Import::read(&request.text, options).map_err(|why| unreadable(&why))?;
+        Ok::<_, Problem>((import, request.text))
     });
-    let import = import.await.map_err(|why| Problem::internal(&why))??;
+    let (import, text) = import.await.map_err(|why| Problem::internal(&why))??;
     let reasons = [import.switch_reason(), import.reason()];
-    let (decided, mut plan) = plan(&call, import).await?;
+    let (decided, mut plan) = plan(&call, import, text).await?;
     if call.param("at").is_some() {
         plan.join();
     }
     let mut report = plan.report();
-    let affected = review(&call, &plan).await?;
-    report.warnings.extend(affected);
+    let mut warnings = review(&call, &plan).await?;
     if request.dry_run == Some(true) || report.changes.is_empty() {
+        plan.name_places(&mut warnings);
+        report.warnings.extend(warnings);
         return Ok(Answer::json(decided, json::text(&report)));
     }
+    // The write returns the warnings about values again.
+    warnings.retain(|one| one.pointer.is_empty());
+    report.warnings.extend(warnings);
     if request.plan.is_some_and(|expected| expected != report.plan) {
         let why = "the file or the configuration changed after the preview; nothing was imported; preview it again";
         return Err(Problem::new(Slug::StateMoved, why));
@@ -136,17 +141,19 @@ fn options(request: &api::ImportRequest) -> Result<Options, Problem> {
     })
 }
 
-async fn plan(call: &Call, import: Import) -> Result<(Decided, Plan), Problem> {
+async fn plan(call: &Call, import: Import, text: String) -> Result<(Decided, Plan), Problem> {
     let core = call.core()?;
     let read = read::global(call, Consistency::Linearizable).await?;
     let view = read.view;
     let found = core.compute(move || {
         let existing = Existing::of(&view, import.environment());
+        let import = import.with_generation(&text, &existing);
+        let import = import.map_err(|why| unreadable(&why))?;
         let unrecorded = import.unrecorded(&existing);
-        (import, existing, unrecorded)
+        Ok::<_, Problem>((import, existing, unrecorded))
     });
     let (mut import, mut existing, unrecorded) =
-        found.await.map_err(|why| Problem::internal(&why))?;
+        found.await.map_err(|why| Problem::internal(&why))??;
     for object in unrecorded {
         let changes = core.history(&object, None, HISTORY_MAX).await;
         let changes = changes.map_err(|why| Problem::unread(&why))?;
@@ -165,27 +172,21 @@ async fn plan(call: &Call, import: Import) -> Result<(Decided, Plan), Problem> {
     Ok((read.decided, plan.map_err(|why| Problem::internal(&why))?))
 }
 
-/// Refuses the whole plan if the leader would refuse a part for its project. Returns the warnings that are about no value.
+/// Refuses the whole plan if the leader would refuse a part for its project. Returns its warnings, whose pointers lead into the writes.
 async fn review(call: &Call, plan: &Plan) -> Result<Vec<Warning>, Problem> {
     let view = call.core()?.view();
-    let all = plan.switches.iter().chain(&plan.writes);
-    let last = BTreeMap::from_iter(all.map(|write| (&write.object, unconditional(write))));
-    let request = Request::new(last.into_values().collect(), write::origin(call)?);
+    let written = BTreeSet::from_iter(plan.writes.iter().map(|write| &write.object));
+    let switches = plan.switches.iter();
+    let only_switched = switches.filter(|write| !written.contains(&write.object));
+    let writes = plan.writes.iter().chain(only_switched).map(unconditional);
+    let request = Request::new(writes.collect(), write::origin(call)?);
     preview::check_projects(call, view.clone(), &request)?;
     // A refusal for its values is left to the write, which locates it.
     let reviewed = preview::summary(call, view, request, preview::Extent::Warnings).await;
-    let warnings = reviewed.into_iter().flat_map(|preview| preview.warnings);
-    let codes = [
-        Code::Forbidden,
-        Code::OtherProject,
-        Code::LeavesProject,
-        Code::TurnsOn,
-        Code::FlagInUse,
-        Code::HiddenFromBrowsers,
-    ];
-    Ok(warnings
-        .filter(|one| codes.iter().any(|code| one.is(*code)))
-        .collect())
+    let mut warnings = reviewed.map_or(Vec::new(), |preview| preview.warnings);
+    // The caller may be about to request the approval.
+    warnings.retain(|one| !one.is(Code::ApprovalRequired));
+    Ok(warnings)
 }
 
 fn unconditional(write: &Write) -> RequestedWrite {

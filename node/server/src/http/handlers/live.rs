@@ -1,22 +1,21 @@
-//! Live reviews over HTTP, and writes that depend on one.
-
-use std::collections::BTreeSet;
+//! Live reviews over HTTP.
 
 use futures_util::future::join_all;
 use pennon_client::api;
-use pennon_editing::live::{LivePlan, fingerprint};
+use pennon_editing::basis::Basis;
+use pennon_editing::live::LivePlan;
 use pennon_editing::releases::review::Review;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Expected;
 use pennon_raft_store::machine::MachineView;
-use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
-use pennon_raft_store::values::PendingChange;
+use pennon_raft_store::plan::Request;
+use pennon_raft_store::values::{PendingAction, PendingChange};
 
 use super::{pending, preview, write};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
-use crate::http::framework::problem::{Problem, Slug};
+use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
 
 /// Responds to a write with `live=true`.
@@ -26,9 +25,11 @@ pub(super) async fn of_request(
     in_list: bool,
 ) -> Result<Answer, Problem> {
     let Read { view, decided } = read::global(call, Consistency::Linearizable).await?;
+    let basis = Basis::of(&view, &call.caller, &request.writes);
+    let fingerprint = basis.map_or(String::new(), |basis| basis.fingerprint());
     let planned = plan(call, &view, request, in_list).await;
     let (plans, warnings) = planned.map_err(|problem| problem.decided(decided))?;
-    let live = Some(poll(call, &view, plans).await?);
+    let live = Some(poll(call, &view, plans, fingerprint).await?);
     Ok(preview::of_dry_run(
         decided,
         &build!(api::Preview { live, warnings }),
@@ -38,7 +39,10 @@ pub(super) async fn of_request(
 pub(crate) async fn of_pending(call: Call) -> Result<Answer, Problem> {
     let (Read { view, decided }, object, _, change) = pending::find::<PendingChange>(&call).await?;
     let editor = preview::editor(&call, view.clone(), Vec::new())?;
-    let counts_future = counts_future(&call);
+    // Every action but a stop reads the same.
+    let action = PendingAction::Apply(None).into_write(object.key(), Expected::Any);
+    let basis = Basis::of(&view, &call.caller, &[action]);
+    let fingerprint = basis.map_or(String::new(), |basis| basis.fingerprint());
     let planned = call.core()?.compute(move || {
         let review = Review {
             view: &editor.view,
@@ -47,46 +51,13 @@ pub(crate) async fn of_pending(call: Call) -> Result<Answer, Problem> {
             change: &change,
             now_ms: editor.now_ms,
         };
-        editor.live_pending(&review, counts_future)
+        editor.live_pending(&review)
     });
     let plans = planned.await.map_err(|why| Problem::internal(&why))?;
     Ok(Answer::json(
         decided,
-        json::text(&poll(&call, &view, plans).await?),
+        json::text(&poll(&call, &view, plans, fingerprint).await?),
     ))
-}
-
-/// For a write with `reviewed`: fails unless it does what was reviewed, and returns the preconditions that keep it so.
-pub(super) async fn preconditions(
-    call: &Call,
-    request: &Request,
-) -> Result<Vec<RequestedWrite>, Problem> {
-    let Some(reviewed) = call.param("reviewed").filter(|_| !request.is_kill_switch()) else {
-        return Ok(Vec::new());
-    };
-    let Read { view, decided } = read::global(call, Consistency::Linearizable).await?;
-    // The leader decides a write that fails or alters no flag, because it may repeat one that has succeeded. (I9)
-    let (plans, _) = plan(call, &view, request.clone(), false)
-        .await
-        .unwrap_or_default();
-    if !plans.is_empty() && fingerprint(&plans) != reviewed {
-        let detail =
-            "a flag, segment or prerequisite has changed since the live review; review it again";
-        return Err(Problem::new(Slug::VersionConflict, detail).decided(decided));
-    }
-    let gated = plans.iter().filter(|plan| plan.unavailable.is_none());
-    let inputs = BTreeSet::from_iter(gated.flat_map(|plan| plan.proposal.input_objects()));
-    let relied = inputs.into_iter().map(|object| {
-        let expected = view
-            .object(&object)
-            .map_or(Expected::Absent, |found| Expected::At(found.version));
-        RequestedWrite::new(object, Operation::Rely, expected)
-    });
-    Ok(relied.collect())
-}
-
-fn counts_future(call: &Call) -> bool {
-    call.param("future") == Some("true")
 }
 
 async fn plan(
@@ -96,10 +67,9 @@ async fn plan(
     in_list: bool,
 ) -> Result<(Vec<LivePlan>, Vec<Warning>), Problem> {
     let editor = preview::editor(call, view.clone(), Vec::new())?;
-    let counts_future = counts_future(call);
     let planned = call.core()?.compute(move || {
         editor
-            .live(request, counts_future)
+            .live(request)
             .map_err(|why| preview::request_problem(&editor, &why, in_list))
     });
     planned.await.map_err(|why| Problem::internal(&why))?
@@ -109,10 +79,10 @@ async fn poll(
     call: &Call,
     view: &MachineView,
     plans: Vec<LivePlan>,
+    fingerprint: String,
 ) -> Result<api::LiveReview, Problem> {
     let reviews = &call.core()?.reviews;
     let caller = write::origin(call)?.actor;
-    let fingerprint = fingerprint(&plans);
     let environments = join_all(
         plans
             .into_iter()

@@ -7,6 +7,7 @@ pub(super) mod backup;
 pub(super) mod changes;
 pub(crate) mod clients;
 pub(super) mod cluster;
+mod confirmation;
 pub(super) mod console;
 pub(crate) mod counts;
 pub(crate) mod earlier;

@@ -1,5 +1,6 @@
 //! Pending changes over HTTP. This module checks who asks; the leader checks everything else.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -8,9 +9,9 @@ use pennon_client::api;
 use pennon_editing::present::words::meant;
 use pennon_editing::projects;
 use pennon_editing::releases::review::{Review, lifted_by};
-use pennon_editing::stored;
 use pennon_editing::time::in_words;
 use pennon_editing::warnings::consequences;
+use pennon_editing::{splits, stored};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
@@ -137,9 +138,11 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
         Ramp::parse(&json::compact(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
     let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
     write::authorize(&call, &any_writes(std::slice::from_ref(&object))).await?;
-    if let Some(flag) = stored::document(&call.core()?.view(), &object.sibling(Kind::Flag)) {
+    let view = read::global(&call, Consistency::Linearizable).await?.view;
+    if let Some(flag) = stored::document(&view, &object.sibling(Kind::Flag)) {
         ramp.variant = meant(&flag, &ramp.variant).into();
     }
+    splits::complete_rollout(&view, &object, &mut ramp);
     let mut notes = try_queries(&call, &ramp).await?;
     let untested = crate::releases::canary::forecast(call.core()?, &object, &ramp).await;
     notes.extend(untested.map(|text| Code::Rollout.warning(text)));
@@ -176,6 +179,40 @@ pub(crate) async fn take_shortcut(call: Call, keeps: bool) -> Result<Answer, Pro
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
     let writes = creation(&call, change, Vec::from_iter(precondition)).await?;
     respond(&call, writes, false, notes, StatusCode::OK).await
+}
+
+/// A change set in which each action on a pending change is replaced by that change's objects, whose roles it needs.
+pub(super) async fn acted_on<'w>(
+    call: &Call,
+    writes: &'w [RequestedWrite],
+) -> Result<Cow<'w, [RequestedWrite]>, Problem> {
+    let is_action = |write: &&RequestedWrite| matches!(write.operation, Operation::Pending(_));
+    let Some(first) = writes.iter().find(is_action) else {
+        return Ok(writes.into());
+    };
+    if is_deferred(call) {
+        return Err(preview::invalid(format!(
+            "a change that waits cannot also stop another; first run: pennon pending cancel {}",
+            first.object.key()
+        )));
+    }
+    let view = read::global(call, Consistency::Linearizable).await?.view;
+    let mut replaced = Vec::from_iter(writes.iter().filter(|one| !is_action(one)).cloned());
+    for (at, write) in writes.iter().enumerate().filter(|(_, one)| is_action(one)) {
+        let key = write.object.key();
+        let open = view
+            .pending(key)
+            .filter(|_| call.caller.may_see_pending(&view, key));
+        let objects = Vec::from_iter(
+            open.ok_or_else(|| Problem::missing(&write.object))?
+                .objects(),
+        );
+        if let Some(object) = objects.iter().find(|one| !call.caller.may_write(one)) {
+            return Err(access::refused_write(&call.caller, at, object)); // I12
+        }
+        replaced.extend(any_writes(&objects));
+    }
+    Ok(replaced.into())
 }
 
 /// Stands for writes of these objects where only the roles for them are checked.

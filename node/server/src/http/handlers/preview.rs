@@ -12,7 +12,7 @@ use pennon_editing::warnings::Naming;
 use pennon_editing::{movers, placeholder, present};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject};
-use pennon_raft_store::command::{Expected, ObjectId};
+use pennon_raft_store::command::{Expected, ObjectId, Refusal};
 use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Request, RequestedWrite};
 use serde::de::DeserializeOwned;
@@ -179,8 +179,12 @@ fn with_writes(
     editor: &Editor,
     preview: Result<api::Preview, EditError>,
 ) -> Result<(api::Preview, Vec<RequestedWrite>), Problem> {
-    let preview = preview.map_err(|why| problem(editor, &why))?;
+    let mut preview = preview.map_err(|why| problem(editor, &why))?;
     let writes = changes::writes_of(&preview.changes)?;
+    // From the change set as it will be posted, so that the write derives the same.
+    if !writes.is_empty() {
+        editor.add_basis(&mut preview, &writes);
+    }
     Ok((preview, writes))
 }
 
@@ -245,6 +249,8 @@ pub(super) async fn dry_run(
     in_list: bool,
     notes: Vec<Warning>,
 ) -> Result<Answer, Problem> {
+    // A gate stops waiting as soon as its review is out of date.
+    super::confirmation::check(call, &request).await?;
     if call.is_live_review() {
         return super::live::of_request(call, request, in_list).await;
     }
@@ -302,7 +308,18 @@ pub(super) fn of_dry_run(decided: Decided, preview: &api::Preview) -> Answer {
 
 pub(super) fn request_problem(editor: &Editor, error: &EditError, in_list: bool) -> Problem {
     match error {
-        EditError::Refused(refusal) => Problem::refusal(refusal, in_list),
+        EditError::Refused(refusal) => match &**refusal {
+            Refusal::Conflict {
+                object,
+                expected,
+                found,
+            } => {
+                let current = editor.view.object(object);
+                let current = current.map(|current| objects::shown(object.key(), current));
+                Problem::conflict(object, *expected, *found, current)
+            }
+            other => Problem::refusal(other, in_list),
+        },
         other => problem(editor, other),
     }
 }

@@ -24,7 +24,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::finality::Finality;
 use super::receipts;
 use super::warnings::Review;
-use super::{kill_switch, losses, objects, pending, preview, shape, webhooks};
+use super::{confirmation, kill_switch, losses, objects, pending, preview, shape, webhooks};
 use crate::core::Core;
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
@@ -222,7 +222,7 @@ pub(super) async fn check(
     writes: &[RequestedWrite],
     in_list: bool,
 ) -> Result<(), Problem> {
-    authorize(call, writes).await?;
+    authorize(call, &pending::acted_on(call, writes).await?).await?;
     check_shapes(call, writes, in_list).await?;
     kill_switch::check_restored(call, writes, in_list).await?;
     check_webhooks(call, writes)
@@ -361,9 +361,9 @@ pub(super) async fn decide(
         return Err(Problem::internal("this request has no dry run"));
     }
     let core = call.core()?;
+    let reviewed = confirmation::check(call, &request).await?;
     let losses = losses::check(call, &core.view(), &request).await?;
-    let reviewed = super::live::preconditions(call, &request).await?;
-    request.writes.extend(reviewed);
+    request.writes.extend(reviewed.iter().cloned());
     let relied = call.caller.relies_on(); // I12
     request.writes.extend(relied.clone());
     let repeatable = request.origin.request.is_some();
@@ -403,6 +403,12 @@ pub(super) async fn decide(
             version,
         } => {
             let current = current(core, &object, found, version).await;
+            if reviewed.iter().any(|relied| relied.object == object) {
+                let author = current.as_ref().and_then(|one| one.updated_by.as_deref());
+                let author = author.unwrap_or("someone");
+                let change = format!("{author} changed the {object}");
+                return Err(confirmation::outdated(&object, current, &[change]).decided(decided));
+            }
             Err(Problem::conflict(&object, expected, found, current).decided(decided))
         }
         Outcome::Refused { refusal, version } => {
@@ -481,10 +487,9 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
     }
     let mut origin = Origin::new(&name_of(&call.caller, actor)?, reason.as_deref());
     origin.request = request_id(call)?;
-    if let Some(from_files) = call.header(FROM_FILES)? {
-        let invalid = |_| Problem::in_header(FROM_FILES, "must be true or false");
-        origin.set_from_files(from_files.parse().map_err(invalid)?);
-    }
+    let from_files = call.header(FROM_FILES)?.unwrap_or("false").parse();
+    let invalid = |_| Problem::in_header(FROM_FILES, "must be true or false");
+    origin.set_from_files(from_files.map_err(invalid)?);
     if let Some(base) = call.version("base")? {
         origin.base = Some(base.get());
     }

@@ -242,10 +242,12 @@ pub(super) const AUDIENCE: &[Param] = &[
     ),
 ];
 
-pub(super) const FUTURE: Param = param(
-    "future",
-    ParamKind::Word(&["true", "false"]),
-    "The live review counts new rules that wait for `$now` as if their time had come.",
+pub(super) const FUTURE: Param = ignored("future");
+
+pub(super) const REVIEWED: Param = param(
+    "reviewed",
+    ParamKind::Text { max: 64 },
+    "The fingerprint of a review. Nothing is written if the write, or anything that the review read, differs from then.",
 );
 
 pub(super) const LIVE: &[Param] = &[
@@ -255,11 +257,7 @@ pub(super) const LIVE: &[Param] = &[
         ParamKind::Word(&["true", "false"]),
         "A dry run that starts or continues the live review of the write.",
     ),
-    param(
-        "reviewed",
-        ParamKind::Text { max: 64 },
-        "The fingerprint of a live review. The write fails if it or its inputs differ from that.",
-    ),
+    REVIEWED,
 ];
 
 pub(super) const COUNT_ONLY: &[Param] = &[param(

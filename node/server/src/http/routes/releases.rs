@@ -4,7 +4,9 @@ use pennon_client::api::{Operation, Spec, ops};
 use pennon_editing::kinds::KindSpec;
 use pennon_raft_store::command::Kind;
 
-use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, FINDINGS, FUTURE, NEW_TIME, READ};
+use super::params::{
+    ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, FINDINGS, FUTURE, NEW_TIME, READ, REVIEWED,
+};
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Handler, Permission, Route};
@@ -35,7 +37,7 @@ pub(super) fn routes() -> [Route; 18] {
     let action = |spec, summary| Route {
         permission: Permission::WriteEach,
         tag: "pending-changes",
-        query: &[ACTION, DRY_RUN],
+        query: &[ACTION, DRY_RUN, &[REVIEWED]],
         kind,
         ..switch(spec, summary, |call| Box::pin(pending::act(call))).etag(false)
     };
@@ -69,7 +71,7 @@ pub(super) fn routes() -> [Route; 18] {
             .etag(false)
         },
         Route {
-            query: &[ACTION, APPROVAL_OVERRIDE, DRY_RUN],
+            query: &[ACTION, APPROVAL_OVERRIDE, DRY_RUN, &[REVIEWED]],
             ..action(
                 ops::ApprovePending::SPEC,
                 "Approve another person's change.",
@@ -85,7 +87,7 @@ pub(super) fn routes() -> [Route; 18] {
             "Resume a paused or suspended change.",
         ),
         Route {
-            query: &[ACTION, NEW_TIME, DRY_RUN],
+            query: &[ACTION, NEW_TIME, DRY_RUN, &[REVIEWED]],
             ..action(
                 ops::MovePending::SPEC,
                 "Move a change to another time. An approval must be given again.",

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
+use pennon_client::api::ops;
 use pennon_editing::time::Direction;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::Watermark;
@@ -10,7 +11,6 @@ use serde_json::json;
 
 use super::reader::ReadOptions;
 use super::report::{Report, quoted};
-use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::remote::connection::{CliContext, decode};
 
@@ -90,7 +90,8 @@ impl<'a> Advance<'a> {
             }
         }
         if !changes.is_empty() {
-            write::post(self.context, &changes.into(), &WriteArgs::default())
+            self.context
+                .call(ops::PostChanges::new(&json!(changes)))
                 .await
                 .map_err(|failure| {
                     failure.hint(

@@ -126,6 +126,11 @@ pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Resul
             }
         });
     }
+    if has(Status::Refused) {
+        let way =
+            "refused: change it at the vendor, or create it in Pennon and remove it from the file.";
+        failure = failure.hint(way);
+    }
     if has(Status::Conflict) {
         failure =
             failure.hint("conflict: name the project with --source; --prefix gives it other keys.");

@@ -7,18 +7,18 @@ use serde_json::json;
 use super::{Difference, Plan};
 use crate::failure::Failure;
 use crate::output::differ::{self, print_lines};
-use crate::output::terminal::{Paint, SHOWN_MAX, counted, shown};
+use crate::output::review::Review;
+use crate::output::terminal::{Paint, SHOWN_MAX, Terminal, counted, shown};
 use crate::output::warnings::describe;
-use crate::remote::connection::CliContext;
 use pennon_editing::compact::Compact;
 
 impl Plan {
-    /// Prints it.
+    /// Prints it. As JSON, it includes the review.
     pub(in crate::commands::repository) fn show(
         &self,
-        context: &CliContext,
+        terminal: &Terminal,
+        review: &Review,
     ) -> Result<(), Failure> {
-        let terminal = &context.terminal;
         if !terminal.is_table() {
             let objects = Vec::from_iter(self.differences.iter().map(|one| self.json(one)));
             let mut rest = json!({"same": self.same, "without_file": self.without_file.len(), "kept": self.kept, "not_applied": self.not_applied});
@@ -32,7 +32,7 @@ impl Plan {
             if let Some(cancelled) = &self.cancelled {
                 rest["cancelled"] = json!(cancelled);
             }
-            return terminal.list("objects", &objects, &rest);
+            return terminal.list("objects", &objects, &review.added_to(rest));
         }
         for kept in self
             .kept

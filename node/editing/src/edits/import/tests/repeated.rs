@@ -147,9 +147,9 @@ fn a_flag_that_is_refused_now_is_named_and_still_turned_off() {
 }
 
 #[test]
-fn a_refused_flag_that_was_never_imported_is_no_difference() {
+fn a_refused_flag_that_was_never_imported_is_a_difference() {
     let custom = unleash(json!({"strategies": [{"name": "custom"}]}));
-    assert_eq!(World::new().named(&custom, "prod"), "f refused");
+    assert_eq!(World::new().named(&custom, "prod"), "f refused!");
 }
 
 #[test]

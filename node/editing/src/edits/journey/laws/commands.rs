@@ -95,6 +95,12 @@ fn edit(wish: Wish, record: &Record) -> Step {
             serve: Choice::Split(split(variant, percent)),
             position: None,
         },
+        Wish::Block(audience) => Edit::AddRule {
+            id: (audience == Audience::Germany).then(|| name(audience)),
+            when: condition(audience, 1),
+            serve: Choice::Variant("off".into()),
+            position: None,
+        },
         Wish::Widen(audience) => Edit::ChangeRule {
             rule: name(audience),
             id: None,
@@ -362,12 +368,8 @@ fn undo_since(world: &mut World, here: &str, then: &Machine) -> Option<Done> {
         environment,
     };
     let edit = build!(api::UndoSinceEdit {
-        environment: here.into(),
-        all: Some(true)
+        environment: here.into()
     });
     let review = world.editor().undo_since(&earlier, &edit).ok()?;
-    for key in review.cancels.iter().flatten() {
-        world.act_on(key, PendingAction::Cancel).unwrap();
-    }
     world.save(review)
 }

@@ -13,13 +13,17 @@ pub(super) fn only(variant: Variant) -> Shares {
     shares
 }
 
-/// The off variant takes up the difference. If it has too little, the other variants shrink in proportion.
+/// The off variant takes the difference if it has enough of a share, or if nothing else is left. Otherwise the other
+/// variants do, in proportion.
 fn with_share(old: Shares, variant: Variant, percent: u8) -> Shares {
-    let growth = f64::from(percent) - old[variant as usize];
+    let own = old[variant as usize];
+    let off = old[Variant::Off as usize];
+    let growth = f64::from(percent) - own;
     let mut new = old;
-    new[Variant::Off as usize] -= growth;
-    if new[Variant::Off as usize] < 0.0 {
-        new = old.map(|share| share * f64::from(100 - percent) / (100.0 - old[variant as usize]));
+    if own == 100.0 || off > 0.0 && off >= growth {
+        new[Variant::Off as usize] -= growth;
+    } else {
+        new = old.map(|share| share * f64::from(100 - percent) / (100.0 - own));
     }
     new[variant as usize] = percent.into();
     new
@@ -255,15 +259,41 @@ impl Situation {
         copy
     }
 
-    /// A new rule comes last, but before the rule of a rollout.
+    /// The index of the rule that a rollout has taken over.
+    fn borrowed(&self) -> Option<usize> {
+        self.asked.position(self.rollout.as_ref()?.plan.rule?)
+    }
+
+    /// A new rule comes after the others, but before the rule of a rollout that is last.
     fn new_rule_position(&self) -> usize {
-        let rollout = self.rollout.as_ref();
-        let borrowed = rollout.and_then(|one| self.asked.position(one.plan.rule?));
-        borrowed.unwrap_or(self.asked.rules.len())
+        let count = self.asked.rules.len();
+        self.borrowed()
+            .filter(|at| at + 1 == count)
+            .unwrap_or(count)
+    }
+
+    /// A block comes first. Beside another block, its place makes no difference yet, but the other stays ahead.
+    fn block_position(&self) -> usize {
+        let first = self
+            .asked
+            .rules
+            .first()
+            .filter(|_| self.borrowed().is_none());
+        usize::from(first.is_some_and(|rule| rule.shares == only(Variant::Off)))
+    }
+
+    /// What the subjects of a new rule get without it. A rollout's step is not theirs to keep.
+    fn general_shares(&self) -> Shares {
+        match &self.rollout {
+            Some(rollout) if rollout.plan.rule.is_none() => only(rollout.control),
+            _ => self.asked.default,
+        }
     }
 
     fn grant(&mut self, wish: Wish) {
         let place = self.new_rule_position();
+        let block_place = self.block_position();
+        let general = self.general_shares();
         let asked = &mut self.asked;
         match wish {
             Wish::Percent(rule, variant, percent) => {
@@ -273,9 +303,17 @@ impl Situation {
                 let rule = AskedRule {
                     audience,
                     is_wide: false,
-                    shares: with_share(only(Variant::Off), variant, percent),
+                    shares: with_share(general, variant, percent),
                 };
                 asked.rules.insert(place, rule);
+            }
+            Wish::Block(audience) => {
+                let rule = AskedRule {
+                    audience,
+                    is_wide: false,
+                    shares: only(Variant::Off),
+                };
+                asked.rules.insert(block_place, rule);
             }
             Wish::Widen(audience) => {
                 let at = asked.position(audience).unwrap();
@@ -291,7 +329,8 @@ impl Situation {
     /// Whether the wish names a rule that exists, or adds one that does not, and changes something.
     fn can_grant(&self, wish: Wish) -> bool {
         let is_missing = |audience| self.asked.position(audience).is_none();
-        if wish.rule().is_some_and(is_missing) != matches!(wish, Wish::AddRule(..)) {
+        if wish.rule().is_some_and(is_missing) != matches!(wish, Wish::AddRule(..) | Wish::Block(_))
+        {
             return false;
         }
         let mut after = self.clone();
@@ -305,6 +344,7 @@ impl Wish {
         match self {
             Self::Percent(rule, ..) => rule,
             Self::AddRule(rule, ..)
+            | Self::Block(rule)
             | Self::Widen(rule)
             | Self::MoveFirst(rule)
             | Self::RemoveRule(rule) => Some(rule),
@@ -556,6 +596,9 @@ impl Record {
                 let copy = self.other().asked.rule(audience).unwrap();
                 match now.asked.position(audience) {
                     Some(at) => now.asked.rules[at] = copy,
+                    None if copy.shares == only(Variant::Off) => {
+                        now.asked.rules.insert(now.block_position(), copy);
+                    }
                     None => now.asked.rules.push(copy),
                 }
             }

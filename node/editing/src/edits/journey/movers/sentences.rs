@@ -10,6 +10,11 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
     let off = |policy: Value| with(policy, "enabled", json!(false));
     let weights = json!([{"variant": "on", "weight": 1}, {"variant": "off", "weight": 1}]);
     let half = json!({"rollout": {"weights": weights, "salt": "other"}});
+    let by_team = |percent| {
+        let mut policy = policy(&[], percent);
+        policy["default"]["rollout"]["bucket_by"] = "team".into();
+        policy
+    };
     let salted = with(policy(&[], 0.0), "default", half);
     let acme = json!([{"variant": "off", "subjects": ["acme"]}]);
     let granted = json!([{"variant": "on", "subjects": ["acme"]}]);
@@ -19,6 +24,12 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
             policy(&[], 10.0),
             policy(&[], 50.0),
             "Goes from 10% to 50% of users. Nobody loses it.",
+            false,
+        ),
+        (
+            by_team(10.0),
+            by_team(50.0),
+            "Goes from 10% to 50% of users. Users are split by team. Nobody loses it.",
             false,
         ),
         (
@@ -36,13 +47,13 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
         (
             policy(&[(&pro, 100.0)], 10.0),
             policy(&[(&pro, 100.0)], 100.0),
-            "Goes from 10% to 100% of users, apart from targeted ones. Nobody loses it.",
+            "Gives it to all users. Nobody loses it.",
             false,
         ),
         (
             policy(&[], 10.0),
             policy(&[(&pro, 100.0)], 20.0),
-            "Goes from 10% to 20% of users, and rules or targets affect others. Nobody loses it.",
+            "The default goes from 10% to 20%; 1 rule comes first. Nobody loses it.",
             true,
         ),
         (
@@ -73,7 +84,7 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
             policy(&[], 0.0),
             policy(&[(&de, 100.0)], 0.0),
             "Gives it to users where country is DE. Nobody loses it.",
-            true,
+            false,
         ),
         (
             policy(&[(&wider, 100.0)], 0.0),
@@ -81,11 +92,18 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
             "Takes it from some users where country is DE or CH.",
             true,
         ),
+        // German pro users keep it.
+        (
+            policy(&[(&pro, 100.0), (&de, 50.0)], 0.0),
+            policy(&[(&pro, 100.0), (&de, 0.0)], 0.0),
+            "Where country is DE, it goes from 50% to 0%, unless another rule decides. Some users lose it.",
+            false,
+        ),
         // True, but only the test subjects say so.
         (
             policy(&[(&de, 100.0)], 0.0),
             policy(&[(&wider, 100.0)], 0.0),
-            "Gives it to some users where country is DE or CH. No loss was found.",
+            "Gives it to users where country is DE or CH. No loss was found.",
             true,
         ),
         (

@@ -7,15 +7,17 @@ use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Limits};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{project_in, refuses_more_subjects};
-use pennon_raft_store::plan::{DraftBatch, Request, lifted};
+use pennon_raft_store::plan::{DraftBatch, Request, RequestedWrite, lifted};
 use pennon_raft_store::values::{PendingAction, PendingChange, PendingState, StoredValue};
 use serde_json::Value;
 
 use super::{Editor, UndoScope, not_revived};
 use crate::earlier::{Earlier, is_only_named};
+use crate::edits::review::action_change;
 use crate::edits::targeting::initial_policy;
-use crate::edits::{EditError, Edited, effects, invalid, note};
+use crate::edits::{EditError, Edited, invalid, note};
 use crate::kinds::KindSpec;
 use crate::managed::{self, Owner, Owners};
 use crate::present::title;
@@ -33,10 +35,12 @@ struct PeriodUndo<'a> {
     edited: Edited,
     /// The commands for what it leaves alone.
     remaining: Vec<String>,
+    /// The values of its change set.
+    reviewed: Vec<(ObjectId, Value)>,
 }
 
 impl Editor {
-    /// Gives the objects of an environment their earlier values. It leaves the view as it is after the cancellations.
+    /// Gives the objects of an environment their earlier values.
     pub fn undo_since(
         &mut self,
         earlier: &Earlier,
@@ -53,9 +57,10 @@ impl Editor {
             edit,
             edited: Edited::default(),
             remaining: Vec::new(),
+            reviewed: Vec::new(),
         };
-        let version = self.view.version().get();
-        let cancellations = self.cancel_rollouts(&undo)?;
+        let before = self.view.clone();
+        let cancellations = self.cancel_rollouts(&mut undo)?;
         for object in earlier.changed.keys() {
             let mut value = undo.earlier_value(object);
             if let (Kind::Policy, Some((version, _))) = (object.kind(), &earlier.changed[object])
@@ -88,48 +93,31 @@ impl Editor {
             undo.add_command(&format!("{kind} get"), object);
         }
         let mut preview = self.review_valid(&mut undo)?;
+        let scheduled = self.scheduled_since(&undo);
+        self.view = before;
+        if !cancellations.is_empty() {
+            preview = self.review_together(&undo, &preview, cancellations)?;
+        }
         // The advice to stage a new value does not fit the return of an old one.
         preview.warnings.retain(|one| !one.is(Code::ServedValue));
-        preview.warnings.extend(self.scheduled_since(&undo));
-        for change in preview.changes.iter_mut().filter_map(Value::as_object_mut) {
-            // The version of a cancellation is not known yet. `base` still protects a kill switch.
-            if change["expected_version"].as_u64() > Some(version) {
-                change.shift_remove("expected_version");
-            }
-        }
-        for (key, review) in cancellations {
-            preview.cancels.get_or_insert_default().push(key);
-            preview.effects_total += review.effects_total;
-            preview.effects.splice(0..0, review.effects);
-            if let Some(cancelled) = review.movers {
-                let movers = preview.movers.get_or_insert_default();
-                movers.flags.splice(0..0, cancelled.flags);
-                movers.notes.extend(cancelled.notes);
-            }
-            preview.diffs.splice(0..0, review.diffs);
-            preview.warnings.splice(0..0, review.warnings);
-            if stored::value(&self.view, &settings)["protected"] == true {
-                preview.protected = vec![edit.environment.clone()];
-            }
-        }
-        preview.movers.iter_mut().for_each(effects::arrange);
+        preview.warnings.extend(scheduled);
         preview.remaining = Some(undo.remaining).filter(|all| !all.is_empty());
         Ok(preview)
     }
 
-    /// Cancels, in this editor's view, the rollouts that began in the period. Returns their keys and reviews.
+    /// Cancels, in this editor's view, the rollouts that began in the period. Returns those actions.
     fn cancel_rollouts(
         &mut self,
-        undo: &PeriodUndo<'_>,
-    ) -> Result<Vec<(String, api::Preview)>, EditError> {
-        let mut reviews = Vec::new();
+        undo: &mut PeriodUndo<'_>,
+    ) -> Result<Vec<RequestedWrite>, EditError> {
+        let mut cancellations = Vec::new();
+        // A pending change cannot hold a cancellation, and a leader of the previous release takes one only by itself.
+        // The undo then leaves those flags, and names the command for each.
+        if self.deferral.waits() || self.view.level() < FEATURE_LEVEL {
+            return Ok(cancellations);
+        }
         let view = self.view.clone();
-        let objects = undo
-            .earlier
-            .changed
-            .keys()
-            .filter(|_| undo.edit.all == Some(true));
-        for policy in objects {
+        for policy in undo.earlier.changed.keys() {
             let begun = view
                 .pending_on(policy)
                 .find(|(_, change)| change.started() > Some(undo.earlier.version.get()));
@@ -138,18 +126,54 @@ impl Editor {
             };
             self.check_access(policy)?;
             let cancel = PendingAction::Cancel.into_write(key, Expected::Any);
-            let request = Request::new(vec![cancel], Origin::new("preview", None));
-            let mut review = self.request(request.clone(), Naming::None)?;
-            review.warnings.push(note(format!(
-                "this first cancels {key} ({})",
-                change.summary()
-            )));
+            let message = format!("this also cancels {key} ({})", change.summary());
+            undo.edited.notes.push(note(message));
             let mut draft = DraftBatch::on(&self.view).at(self.now_ms);
-            draft.plan(&request);
-            reviews.push((key.to_string(), review));
+            draft.plan(&Request::new(
+                vec![cancel.clone()],
+                Origin::new("preview", None),
+            ));
             self.view = draft.machine().clone().into();
+            cancellations.push(cancel);
         }
-        Ok(reviews)
+        Ok(cancellations)
+    }
+
+    /// Reviews the cancellations and the change set that was made for the state after them, as one request.
+    fn review_together(
+        &self,
+        undo: &PeriodUndo<'_>,
+        rest: &api::Preview,
+        cancellations: Vec<RequestedWrite>,
+    ) -> Result<api::Preview, EditError> {
+        let mut changes = rest.changes.clone();
+        let mut writes = Vec::new();
+        for item in changes.iter_mut().filter_map(Value::as_object_mut) {
+            // The cancellation has no version yet. The fingerprint and `base` protect what it writes.
+            if item["expected_version"].as_u64() > Some(self.view.version().get()) {
+                item.shift_remove("expected_version");
+            }
+        }
+        for (object, value) in &undo.reviewed {
+            let (_, write) = self.change(object.clone(), value.clone());
+            writes.push(write);
+        }
+        debug_assert_eq!(changes.len(), writes.len());
+        changes.extend(cancellations.iter().map(action_change));
+        writes.extend(cancellations);
+
+        let mut request = Request::new(writes, Origin::new("preview", None));
+        request.origin.base = rest.base;
+        let mut preview = self.request(request, Naming::Object)?;
+        preview.changes = changes;
+        preview.base = rest.base;
+        preview.summary = None;
+        // It has the rules of the cancelled rollouts removed on purpose.
+        preview
+            .warnings
+            .retain(|one| !one.is(Code::ManagedRuleChanged));
+        preview.warnings.splice(0..0, undo.edited.notes.clone());
+        Ok(preview)
     }
 
     fn is_selected(&self, undo: &PeriodUndo<'_>, object: &ObjectId) -> bool {
@@ -180,8 +204,7 @@ impl Editor {
             return;
         }
         match object.kind() {
-            Kind::Flag if undo.edit.all == Some(true) => self.undo_flag(object, &value, undo),
-            Kind::Flag => undo.leave(object, "all environments share its definition"),
+            Kind::Flag => self.undo_flag(object, &value, undo),
             Kind::Environment => undo.leave(object, "its settings have their own undo"),
             Kind::Policy => self.undo_policy(object, value, Policy::from_json(current).ok(), undo),
             _ => undo.edited.values.push((object.clone(), value)),
@@ -206,6 +229,7 @@ impl Editor {
                     self.restore_kill_switch(object, undo.earlier_value(object), &mut edited);
                 }
             }
+            undo.reviewed = self.changing(edited.values.clone())?;
             let reviewed = self.review_as(edited, Naming::Object, Some(earlier.version.get()));
             let Err(EditError::Refused(refusal)) = &reviewed else {
                 return reviewed;
