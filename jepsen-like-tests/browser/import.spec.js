@@ -56,7 +56,7 @@ test('preview, import and import again', async ({ page, ui, cluster }) => {
   expect(await cluster.variant('u', {}, 'theme')).toBe('a');
 
   await ui.click('Cancel');
-  await ui.sees('1 object may still differ from the vendor');
+  await ui.sees('3 objects may still differ from the vendor');
   await ui.inspect('import-held');
   await ui.click('Import');
   await ui.confirm('Import');

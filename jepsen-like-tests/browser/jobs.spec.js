@@ -129,10 +129,11 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.inspect('review');
   expect(await ada()).toBe('off');
   await ui.confirm();
-  expect(await ada()).toBe('on');
+  // The rule that serves false went first.
+  expect(await ada()).toBe('off');
   await ui.click('Move up');
   await ui.save();
-  expect(await ada()).toBe('off');
+  expect(await ada()).toBe('on');
   await ui.click('Add individual targets');
   await ui.fill('Subject keys', 'CN=Io,OU=Sales\n eve');
   await ui.save();
@@ -146,13 +147,13 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.inspect('history');
   await ui.click('Undo');
   await ui.confirm('Undo');
-  expect(await ada()).toBe('on');
+  expect(await ada()).toBe('off');
   expect((await cluster.evaluate('eve')).reason).toBe('TARGET_MATCH');
 
   await ui.open('flags/checkout/test');
   await ui.click('Evaluate');
   await ui.sees('Matches a rule');
-  await expect(page.locator('.trace > .yes')).toContainText('rule 1: serves true');
+  await expect(page.locator('.trace > .yes')).toContainText('rule 2: serves true');
   await expect(page.locator('.trace > .yes li')).toContainText('ada@example.com');
   await ui.inspect('test');
   await ui.open('flags/checkout/targeting');

@@ -175,7 +175,7 @@ test('the rule and default of a rollout are read-only, and a new exclusion holds
   );
 });
 
-test('a new rule goes before a rule without conditions', async ({ page, ui, cluster }) => {
+test('a new rule that serves false goes first', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(
     put(
@@ -193,7 +193,7 @@ test('a new rule goes before a rule without conditions', async ({ page, ui, clus
         cluster.variant('u', one),
       ),
     ),
-  ).toEqual(['off', 'on', 'on']);
+  ).toEqual(['off', 'off', 'on']);
 });
 
 test('the node places a new rule unless the user moves it past a saved one', async ({
@@ -209,10 +209,10 @@ test('the node places a new rule unless the user moves it past a saved one', asy
   ];
   await cluster.write(put('policy', 'checkout', policy([pro, ios, everyone])));
   await ui.open('flags/checkout/targeting');
-  for (const country of ['DE', 'AT', 'CH']) await addRule(page, ui, 'country', country, 'off');
+  for (const country of ['DE', 'AT', 'CH']) await addRule(page, ui, 'country', country, 'on');
   for (const position of [2, 6, 4, 3]) await ruleBox(page, position).getByLabel('Move up').click();
   await ui.save();
-  const [de, at, ch] = ['DE', 'AT', 'CH'].map((country) => rule('country', [country], 'off'));
+  const [de, at, ch] = ['DE', 'AT', 'CH'].map((country) => rule('country', [country]));
   expect((await savedPolicy(cluster)).rules).toEqual([ios, de, pro, ch, at, everyone]);
 });
 
@@ -376,6 +376,10 @@ test('the Compare tab names what differs, and the review of a promotion shows it
   await ui.sees('Differs from staging in its targeting and the segment beta.');
   await ui.inspect('compare-differences');
   await ui.click('Promote to production');
+  await ui.sees('choose whether to keep or overwrite it');
+  await ui.unfold('Promotion options');
+  await ui.choose('Segments that differ', 'overwrite');
+  await ui.click('Promote to production');
   await expect(page.locator('ins')).toHaveText([
     /plan.*was rule 3/,
     /os.*was rule 2/,
@@ -493,7 +497,7 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   await ui.click('Start experiment');
   await expect(page.getByRole('dialog')).toContainText('flag checkout is disabled');
   const reviewed = await page.locator('dialog .notice:visible').allTextContents();
-  const response = page.waitForResponse(/:start$/);
+  const response = page.waitForResponse(/:start\?.*reviewed=/);
   await ui.click('Start');
   const warnings = (await (await response).json()).warnings.filter(({ code }) => code !== 'note');
   expect(warnings).not.toEqual([]);

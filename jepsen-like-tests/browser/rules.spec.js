@@ -233,6 +233,9 @@ test('a blocking rule that comes too late is moved up from its review', async ({
   await ui.fill('Attribute', 'country');
   await ui.fill('Values', 'DE');
   await page.getByLabel('Serve').nth(1).selectOption('false');
+  // Its author moves it, so the node leaves it in second place.
+  await page.getByLabel('Move up').click();
+  await page.getByLabel('Move up').click();
   await ui.click('Review and save');
   await expect(page.locator('dialog .movers')).toContainText('keep it');
   await ui.inspect('unreached');

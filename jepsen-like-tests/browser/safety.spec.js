@@ -20,9 +20,8 @@ test(
     await cluster.write(put('policy', 'checkout', { enabled: false, default: { variant: 'on' } }));
     await ui.fill('Reason', 'canary');
     await ui.click('Save');
-    await ui.sees('saved a conflicting change');
-    await ui.fill('Apply later', '2999-01-05T09:00');
-    await ui.click('Cancel');
+    await ui.sees('That conflicts with your edit');
+    await expect(page.getByRole('dialog')).toHaveCount(0);
     await ui.open('segments');
     await cluster.kill(1, 2);
     await ui.open('flags/checkout/targeting');
@@ -34,6 +33,10 @@ test(
     await ui.click('Review and save');
     await ui.click('Review overwriting their change');
     await expect(ui.field('Reason')).toHaveValue('canary');
+    await ui.fill('Apply later', '2999-01-05T09:00');
+    await ui.click('Cancel');
+    await ui.click('Review and save');
+    await ui.click('Review overwriting their change');
     await expect(ui.field('Apply later')).toHaveValue('2999-01-05T09:00');
     await ui.fill('Apply later', '');
     await ui.confirm();
@@ -57,7 +60,7 @@ test('a write whose response a proxy loses is applied once', async ({ page, ui, 
     { status: 503, json: { type: '/problems/no-quorum' } },
   ];
   await page.route(
-    /\/changes$/,
+    /\/changes\?.*reviewed=/,
     async (route) => {
       if (responses[0].status === 502) await route.fetch();
       await route.fulfill(responses.shift());

@@ -56,7 +56,7 @@ test('the overview lists what needs a person, and empties when that is done', as
   await expect(items).toHaveText(
     [
       /^checkoutApprovalServe 30% true \/ 70% false by default.Requested by ada, just nowReview$/,
-      /^searchTurned off.*<b>INC-7<\/b>Turn on$/,
+      /^searchTurned off.*<b>INC-7<\/b>Undo$/,
       /Mistake.*shop reads chekout.*Did it mean checkout/,
     ],
     { timeout: 20_000 },
@@ -75,8 +75,8 @@ test('the overview lists what needs a person, and empties when that is done', as
   await ui.sees('1 of 1 connected client has this');
   await ui.inspect('overview');
   await stream.body.cancel();
-  await ui.click('Turn on search');
-  await ui.confirm('Turn on');
+  await ui.click('Undo turning off search');
+  await ui.confirm('Undo');
   await expect(items).toHaveCount(2);
 });
 
@@ -278,7 +278,7 @@ test('the incident view undoes a value and cancels a rollout', async ({ page, ui
   });
   await ui.open(`incident?since=${since}`);
   await ui.click('Undo these changes');
-  await expect(page.getByRole('dialog')).toContainText(`first cancels ${pending}`);
+  await expect(page.getByRole('dialog')).toContainText(`also cancels ${pending}`);
   await ui.confirm('Undo these changes');
   expect((await cluster.call(`pending-changes/${pending}`)).value.state).toBe('cancelled');
   expect((await cluster.call('flags/limit')).value.variants).toEqual({ std: 1 });

@@ -12,7 +12,7 @@ import * as json from './json.js';
  * @typedef {Record<string, string | number | boolean | null | undefined>} Query
  * @typedef {{method: string, where: string, text?: string, at?: number, query?: Query}} Request
  * @typedef {{version: number, previous_version?: number, pending?: string, warnings?: Warning[]}} Outcome What every write returns.
- * @typedef {{code?: string, vendor?: string, quota?: string, reasons?: string[], faults?: Fault[], users?: string[], current?: {updated_by: string}}} Details
+ * @typedef {{code?: string, vendor?: string, quota?: string, reasons?: string[], changes?: string[], faults?: Fault[], users?: string[], current?: {updated_by: string}}} Details
  */
 
 /** Longest wait for an answer. A write says itself when it does not know its outcome, after 10 s. */
@@ -185,7 +185,7 @@ export function requestKey() {
 
 /**
  * Writes. `at`: the version that it replaces; 0 when there must be nothing; undefined for whatever is there.
- * @param {Request} request @param {{key: string, reason?: string, at?: string, approval?: string}} conditions
+ * @param {Request} request @param {{key: string, reason?: string, at?: string, approval?: string, reviewed?: string}} conditions
  * @returns {Promise<Outcome>}
  */
 export function write({ method, where, text, at, query }, { key, reason, ...conditions }) {

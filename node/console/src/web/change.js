@@ -20,6 +20,9 @@ const ACCEPTANCES = {
   delete_data: 'Delete this data for good',
 };
 
+/** The codes with which the node refuses a write because something has changed since its review. */
+const OUTDATED = ['review-outdated', 'version-conflict', 'state-moved'];
+
 /** The reason and time of the last dialog, if it was cancelled. The next one gets them if it is about the same change. */
 const cancelled = personalMap();
 
@@ -29,17 +32,21 @@ export const forgetCancelled = () => cancelled.clear();
  * Asks a person, writes, and leaves a notice of who has it. `plan`: title, lead (the first sentence, until the
  * review has one), about (what it means), at (the time that "Apply later" starts with), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
- * needsTime (can only be scheduled), movesFrom (the time that it replaces), request (see `api.write`), first (requests that precede it; they need no approval),
+ * needsTime (can only be scheduled), movesFrom (the time that it replaces), request (see `api.write`),
  * environments (whose clients are waited for), objects (where the address of the request
  * does not name them), sending (called before the request is sent), review (for the time in "Apply later", resolves to `lead`, `view`, `allowed`,
- * `needs_approval`, `losses` and perhaps another `request`; only an urgent change can be saved before that). Returns what was written, or null.
- * `review` also gets a signal, which aborts when its view is replaced or the dialog closes.
+ * `needs_approval`, `losses`, `fingerprint` and perhaps another `request`; only an urgent change can be saved before that). Returns what was written, or null.
+ * `review` also gets a signal, which aborts when its view is replaced or the dialog closes, and what has put an earlier review out of date, if anything.
+ * The write is bound to the review on the screen. If the node finds that out of date, the dialog shows the new one.
  */
 export function change(plan) {
   return new Promise((done) => {
     const ended = new AbortController();
-    const { guarded = [], first = [] } = plan;
+    const { guarded = [] } = plan;
     let { request } = plan;
+    let fingerprint;
+    /** Who has changed what since the last review. */
+    let changed = '';
     let written = null;
     const giveBack = keeper(document.body);
     const id = JSON.stringify([plan.title, request.where, plan.objects]);
@@ -144,6 +151,7 @@ export function change(plan) {
     };
     const lead = h('div', null, plan.lead);
     const reviewed = h('div');
+    const outdated = h('div');
     /** Counts reviews and saves, each of which outdates a review that is still loading. */
     let started = 0;
     let replaced = new AbortController();
@@ -170,11 +178,14 @@ export function change(plan) {
         allowed,
         needs_approval: isGated,
         request: reviewedRequest,
+        fingerprint: reviewedFingerprint,
         losses,
         error,
-      } = await plan.review(dueAt(), signal).catch(failed);
+      } = await plan.review(dueAt(), signal, changed).catch(failed);
       if (number !== started) return;
       request = reviewedRequest ?? plan.request;
+      // After a review that failed, only the one before it can be confirmed.
+      if (!error) fingerprint = reviewedFingerprint;
       fill(lead, sentence || plan.lead);
       fill(reviewed, view);
       fill(
@@ -186,7 +197,8 @@ export function change(plan) {
       );
       offerApproval(isGated === true);
       offerAcceptance(losses ?? error?.fields?.losses);
-      allowSaving(plan.urgent || allowed !== false);
+      // The review before is out of date, so after an error there is nothing to confirm.
+      allowSaving(plan.urgent || (allowed !== false && !(error && changed)));
     };
     later.addEventListener('input', showReview);
     offerApproval(plan.needsApproval === true);
@@ -195,6 +207,7 @@ export function change(plan) {
     const about = h(
       'div',
       { class: 'reviewed', tabindex: 0 },
+      outdated,
       lead,
       earlier?.later && canWait
         ? h(
@@ -242,19 +255,24 @@ export function change(plan) {
       fill(outcome, h('p', null, 'Saving …'));
       dialog.scrollTop = dialog.scrollHeight;
       try {
-        // Each is removed once it is done, so that another attempt does not repeat it.
-        while (first.length > 0) {
-          await insist(first[0], { reason: reason.value.trim() }, outcome, ended.signal);
-          first.shift();
-        }
         written = await insist(
           request,
-          { reason: reason.value.trim(), at, approval, ...accepted },
+          { reason: reason.value.trim(), at, approval, reviewed: fingerprint, ...accepted },
           outcome,
           ended.signal,
         );
       } catch (why) {
         if (ended.signal.aborted) return;
+        if (plan.review && !plan.urgent && OUTDATED.includes(why.fields?.code)) {
+          changed = why.fields.changes?.map(forPeople).join('; ') || 'something has changed';
+          const text = `Nothing was saved: ${changed}. This is the new review.`;
+          fill(outdated, h('p', { class: 'notice warning', role: 'alert' }, text));
+          setBusy(false);
+          dialog.scrollTop = 0;
+          about.scrollTop = 0;
+          await showReview();
+          return;
+        }
         if (why.slug === 'approval-required') offerApproval(true);
         if (why.fields?.losses) offerAcceptance(why.fields.losses);
         fill(outcome, problem(why));
@@ -394,7 +412,9 @@ function messageOf(why) {
   const { code, faults = [], users = [], object, current, losses } = why.fields ?? {};
   if (losses) return `${losses.map(({ message }) => message).join('; ')}.`;
   if (code === 'version-conflict')
-    return `${actorName(current?.updated_by ?? 'Someone')} saved a conflicting change. Nothing was saved; cancel and review again.`;
+    return `${actorName(current?.updated_by ?? 'Someone')} saved a conflicting change. Nothing was saved.`;
+  if (code === 'segment-differs')
+    return `${capitalized(why.message.split(';')[0])}. Under "Promotion options", choose whether to keep or overwrite it.`;
   if (object && users.length > 0)
     return `The ${object.kind} ${object.key} is still used by ${users.join('; ')}. Change those first.`;
   return faults[0]?.pointer || faults.length > 1 ? faultText(faults[0]) : withVerbs(why.message);

@@ -247,16 +247,14 @@ export async function targeting(page, flag) {
     page.store.list('segment', page.env),
     page.store.list('policy', page.env),
   ]);
-  const [variants, off] = [
-    variantOptions(flag.value),
-    policies.get(flag.key)?.value.off_variant ?? flag.value.off_variant,
-  ];
-  const variant = suggested(flag.value);
+  // A colleague may add or rename a variant while the form is open.
+  const definition = () => flags.get(flag.key)?.value ?? flag.value;
+  const offVariant = () => policies.get(flag.key)?.value.off_variant ?? definition().off_variant;
   const suggestions = await ruleSuggestions(page);
   const saved = () => policies.get(flag.key)?.value;
   const returning = await returnButton(page, flag);
   const hooks = {
-    dependsOn: () => ownersIn(page.result),
+    dependsOn: () => [ownersIn(page.result), definition().variants],
     completed: withMovedTargets,
     isPlaceholder: (/** @type {Item} */ { version }) =>
       version === page.result?.placeholder_version,
@@ -264,8 +262,11 @@ export async function targeting(page, flag) {
   return editor(
     page,
     { kind: 'policy', environment: page.env, key: flag.key },
-    { enabled: false, default: { variant: off } },
+    { enabled: false, default: { variant: offVariant() } },
     (policy, redraw, base) => {
+      const config = definition();
+      const variants = variantOptions(config);
+      const variant = suggested(config);
       const managed = managedParts(page.env, page.result, saved());
       /** @type {Json[][]} */
       const [prerequisites, targets] = [policy.prerequisites ?? [], policy.targets ?? []];
@@ -274,7 +275,7 @@ export async function targeting(page, flag) {
           card(
             'Prerequisites',
             hint(
-              `A prerequisite is another flag that a subject must have. Subjects that fail one get ${variantLabel(flag.value, off)}.`,
+              `A prerequisite is another flag that a subject must have. Subjects that fail one get ${variantLabel(config, offVariant())}.`,
             ),
             prerequisites.map((one, at) =>
               prerequisiteFields(
@@ -305,8 +306,8 @@ export async function targeting(page, flag) {
           addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
         ),
         rulesCard(policy, [...segments.keys()], redraw, {
-          outcome: (rule) => serveFields(rule, 'serve', flag.value, redraw, page.result?.bucket_by),
-          wording: { env: page.env, flag: flag.value },
+          outcome: (rule) => serveFields(rule, 'serve', config, redraw, page.result?.bucket_by),
+          wording: { env: page.env, flag: config },
           actions: (rule) => ruleActions(page, flag, rule, saved()?.rules ?? []),
           suggestions,
           template: { serve: { variant }, position: 'auto' },
@@ -319,7 +320,7 @@ export async function targeting(page, flag) {
           managed.default(
             policy,
             base,
-            serveFields(policy, 'default', flag.value, redraw, page.result?.bucket_by),
+            serveFields(policy, 'default', config, redraw, page.result?.bucket_by),
           ),
           returning,
         ),

@@ -73,6 +73,8 @@ export function valueWords({ attribute, op, values: list = [] }) {
   const needsQuotes = (/** @type {string} */ text) =>
     /^$|^["\s]|\s$|[\r\n]/.test(text) ||
     (op !== 'matches' && text.includes(',')) ||
+    (TEXT.includes(op) && op !== 'matches' && /^[*([{]|\*$/.test(text)) ||
+    (/^segments?$/i.test(attribute) && TEXT.includes(op)) ||
     (op === 'in' && /^(-?[\d.]+|true|false)$/.test(text));
   return values
     .filter((one) => !typed.has(one))
@@ -141,7 +143,7 @@ function setOperator(clause, op) {
   clause.op = op;
   if (isTemporal(clause)) setLocalTimes(clause, valuesText(clause));
   if (op === 'in_segment') delete clause.attribute;
-  if (/^(semver|before|after)/.test(op)) clause.lenient = true;
+  if (/^(semver|before|after|lt|gt)/.test(op)) clause.lenient = true;
   for (const [name, , operators] of OPTIONS) if (!operators.includes(op)) delete clause[name];
 }
 
@@ -209,6 +211,9 @@ const clauseFields = (clause, segments, redraw, remove, conjunction, known) => {
       select('Operator', clause.negate ? `not ${op}` : op, NAMES, (chosen) => {
         const next = chosen.replace('not ', '');
         clause.negate = next !== chosen || undefined;
+        // The node stores a negated comparison as its opposite, if its values are typed anew.
+        if (next === op && /^(semver_)?(lt|gt)|^(before|after)/.test(op))
+          clause.values = valuesText(clause);
         if (next === op) return;
         setOperator(clause, next);
         if (next === 'in_segment') clause.values = segments.length === 1 ? [segments[0]] : [];
@@ -317,7 +322,7 @@ export const rulesCard = (
       rule.position === 'auto' &&
         at > 0 &&
         hint(
-          'Unless you move it, a new rule is saved before any rollout, experiment or rule without conditions.',
+          'Unless you move it, a new rule that serves the off variant is saved first, and any other after the rules with conditions.',
         ),
     );
     fields.addEventListener('toggle', () =>

@@ -266,7 +266,7 @@ async function comparison(page, key, project) {
     );
   };
   const segments = [
-    ['', 'Overwrite unless other flags use them'],
+    ['', 'Stop the promotion'],
     ['keep', 'Keep'],
     ['overwrite', 'Overwrite'],
   ];

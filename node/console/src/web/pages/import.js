@@ -23,7 +23,7 @@ const VENDORS = [
 const SDKS = {
   launchdarkly: ['python'],
   unleash: ['unleash-legacy', 'node'],
-  flagd: ['flagd-v1', 'flagd-v2', 'flagd-v3', 'python', 'node'],
+  flagd: ['flagd-before-0.15', 'flagd-0.15-0.18', 'flagd-0.19', 'python', 'node'],
 };
 
 /** @type {Record<string, string>} */
@@ -113,18 +113,36 @@ function approvalNotice(page, report) {
 /** @type {(page: Page, request: Json, report: ImportReport) => Promise<api.Outcome | null>} */
 const apply = (page, request, report) => {
   const environments = environmentsOf(page, report.changes);
+  /** With the digest, the node refuses a plan that is no longer the one shown. @param {ImportReport} shown */
+  const postOf = ({ plan }) => ({
+    method: 'POST',
+    where: api.path('import'),
+    text: JSON.stringify({ ...request, plan }),
+  });
   return change({
     title: `Import into ${page.env}?`,
-    about: [h('p', null, `Objects: ${writeCounts(report.changes)}.`), differences(report)],
     after: differences(report),
     label: 'Import',
     needsApproval: gatedEnvironments(page, report).length > 0,
     guarded: environments.filter((env) => page.environments.get(env)?.value.protected),
-    // With the digest, the node refuses a plan that is no longer the one shown.
-    request: {
-      method: 'POST',
-      where: api.path('import'),
-      text: JSON.stringify({ ...request, plan: report.plan }),
+    request: postOf(report),
+    async review(
+      /** @type {string} */ _,
+      /** @type {AbortSignal} */ __,
+      /** @type {string} */ changed,
+    ) {
+      const shown = changed
+        ? await api.evaluate(api.path('import'), { ...request, dry_run: true })
+        : report;
+      return {
+        view: [
+          h('p', null, `Objects: ${writeCounts(shown.changes)}.`),
+          warningList(shown.warnings),
+          differences(shown),
+        ],
+        needs_approval: gatedEnvironments(page, shown).length > 0,
+        request: postOf(shown),
+      };
     },
     environments,
   });

@@ -57,7 +57,6 @@ export async function incidentPage(page) {
         environment: page.env,
         time: since,
         project: project || undefined,
-        all: true,
         ...options,
       },
     };

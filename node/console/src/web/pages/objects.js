@@ -63,19 +63,9 @@ const KINDS = {
         field('Name', value, 'name', { placeholder: 'Optional' }),
         'Shown in the sidebar instead of the key.',
       ),
-    rareNames: [
-      'protected',
-      'always_confirm',
-      'require_approval',
-      'live_review',
-      'staleness_bound_ms',
-    ],
+    rareNames: ['protected', 'require_approval', 'live_review', 'staleness_bound_ms'],
     rareFields: (value) => [
       explained(option('Protected', value, 'protected'), 'Changes ask for a reason.'),
-      explained(
-        option('Always confirm', value, 'always_confirm'),
-        'If it is protected, the CLI also asks before an enable or a delete.',
-      ),
       explained(
         option('Require approval', value, 'require_approval'),
         'Another person approves changes, except turning a flag off.',

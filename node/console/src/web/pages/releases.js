@@ -155,11 +155,17 @@ function actions(page, entry, lacked) {
         const review = takesBack
           ? async () => presented(await api.dryRun(request, ''), await page.store.list('flag'))
           : ['approve', 'resume'].includes(verb) &&
-            (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => ({
-              view: await reviewOf(page, key, (flagCount) =>
+            (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => {
+              // The fingerprint is taken first, so that it is no newer than what is shown.
+              const checked = await api.dryRun(request, '').then(
+                ({ fingerprint }) => ({ fingerprint }),
+                (error) => ({ error }),
+              );
+              const view = await reviewOf(page, key, (flagCount) =>
                 pendingLiveReview(page, closed, entry, flagCount),
-              ),
-            }));
+              );
+              return { ...checked, view };
+            });
         await change({
           title: `${label} "${title}"?`,
           about,

@@ -261,7 +261,10 @@ export const editor = async (
         await page.refresh();
         fill(
           conflict,
-          notice('Your draft is kept. ', button('Review overwriting their change', overwrite)),
+          notice(
+            'Your draft is kept. Overwriting replaces only the part that you both changed. ',
+            button('Review overwriting their change', overwrite),
+          ),
         );
       }
       throw why;

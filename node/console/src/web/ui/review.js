@@ -81,6 +81,7 @@ export function presented(
     needs_approval,
     remaining,
     losses,
+    fingerprint,
   },
   flags,
   live,
@@ -115,7 +116,7 @@ export function presented(
     total > 0 && live,
     tester && h('details', null, h('summary', null, 'Test one subject'), tester),
   ];
-  return { lead, view, allowed, needs_approval, losses };
+  return { lead, view, allowed, needs_approval, losses, fingerprint };
 }
 
 /** @type {(page: Page, closed: AbortSignal, request: api.Request, preview: Preview) => HTMLElement | false} */
@@ -167,21 +168,14 @@ export const review = async (page, title, edit, action) => {
     warnings,
     effects_total: total,
     protected: guarded,
-    cancels = [],
     remaining,
     needs_time: needsTime,
   } = preview;
-  /** @type {api.Request[]} */
-  const requests = cancels.map((key) => ({
-    method: 'POST',
-    where: `${api.path('pending-changes', key)}:cancel`,
-  }));
-  if (changes.length > 0 || needsTime) requests.push(postOf(preview));
-  const request = requests.pop();
-  if (!request) {
+  if (changes.length === 0 && !needsTime) {
     const why = ['Nothing would change', ...warnings.map(({ message }) => message)].join('; ');
     throw new api.Problem('unchanged', remaining ? `${why}. ${REMAINING}` : `${why}.`);
   }
+  const request = postOf(preview);
   const flags = new Map(await page.store.list('flag'));
   for (const one of /** @type {(Item & Json)[]} */ (changes)) {
     if (one.kind === 'flag' && !flags.has(one.key)) flags.set(one.key, one);
@@ -194,11 +188,32 @@ export const review = async (page, title, edit, action) => {
   const tester = total > 0 && beforeAndAfter(page, edit);
   /** @type {Edit | undefined} */
   let replacement;
-  /** A time can change the change set too. @param {string} at @param {AbortSignal} closed */
-  const reviewAt = async (at, closed) => {
-    const shown = at ? await dryRun({ ...edit, at }) : preview;
-    const own = at ? postOf(shown) : request;
-    const live = cancels.length === 0 && liveReviewOf(page, closed, request, preview);
+  /** The edit clashes with a change that came during its review. Its form offers the ways forward. @type {unknown} */
+  let conflict;
+  /** @param {string} at @param {string} changed */
+  const previewAgain = async (at, changed) => {
+    try {
+      return await dryRun({ ...edit, at: at || undefined });
+    } catch (why) {
+      if (changed && why.slug === 'version-conflict') {
+        const text = `Nothing was saved: ${changed}. That conflicts with your edit.`;
+        conflict = new api.Problem(why.slug, text);
+        /** @type {HTMLDialogElement | null} */ (document.querySelector('dialog.review'))?.close();
+      }
+      throw why;
+    }
+  };
+  /** A time can change the change set too. @param {string} at @param {AbortSignal} closed @param {string} changed */
+  const reviewAt = async (at, closed, changed) => {
+    const shown = at || changed ? await previewAgain(at, changed) : preview;
+    const own = postOf(shown);
+    if (changed) {
+      await page.refresh();
+      for (const [key, flag] of await page.store.list('flag')) flags.set(key, flag);
+      if (shown.changes.length === 0)
+        return { view: hint('Nothing would change any more.'), allowed: false };
+    }
+    const live = liveReviewOf(page, closed, at ? request : own, at ? preview : shown);
     const moveButton = moveButtonOf(shown, (moved) => {
       replacement = moved;
     });
@@ -212,8 +227,7 @@ export const review = async (page, title, edit, action) => {
   const written = await change({
     title,
     label: 'Save',
-    immediate: cancels.length > 0,
-    first: requests,
+    immediate: /** @type {Change[]} */ (changes).some(({ kind }) => kind === 'pending'),
     ...action,
     review: reviewAt,
     needsTime,
@@ -225,6 +239,7 @@ export const review = async (page, title, edit, action) => {
     objects: diffs.map((/** @type {ObjectDiff} */ { object }) => object),
     environments: total > 0 ? [...new Set(scopes)] : [],
   });
+  if (conflict) throw conflict;
   if (replacement) return review(page, title, replacement, action);
   await page.refresh();
   return written;
