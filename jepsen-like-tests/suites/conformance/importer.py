@@ -19,7 +19,9 @@ class Node:
     def imported(self, vendor: str, document: Any, *options: str) -> Iterator[Document]:
         """Gives the importer's report by flag, and deletes everything afterwards."""
         line = f"import --from {vendor} -f - --env production --yes"
-        report = self.cluster.json(line, *options, input=json.dumps(document))
+        # A refused flag gives exit code 7.
+        text = json.dumps(document)
+        report = self.cluster.json(line, *options, input=text, codes=(0, 7))
         yield {flag["key"]: flag for flag in report["flags"]}
         kinds = [
             ("policy", "flags", {"environment": "production"}),

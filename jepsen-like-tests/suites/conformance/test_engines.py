@@ -93,7 +93,7 @@ def flagd(node, document):
 
 @pytest.mark.parametrize(
     ("engine", "sdk"),
-    [(launchdarkly, "python"), (unleash, "python"), (flagd, "flagd-v3,python")],
+    [(launchdarkly, "python"), (unleash, "python"), (flagd, "flagd-0.19,python")],
 )
 def test_no_subject_changes_variant(cluster, engine, sdk):
     logging.disable()

@@ -310,6 +310,13 @@ async fn experiments_and_rollouts_belong_to_their_flag() {
     forbidden(editor.post(&path("rank"), ramp.clone()).await, OF_SEARCH);
     let theirs = admin.post(&path("rank"), ramp.clone()).await.ok();
     let own = editor.post(&path("cart"), ramp).await.ok();
+    // A change set gives no more rights over a pending change than its own routes.
+    let key = &theirs.json["pending"];
+    let spared = json!({"environment": "prod", "flag": "rank", "subjects": ["acme"]});
+    for (op, value) in [("cancel", json!(null)), ("spare", spared)] {
+        let change = json!({"op": op, "kind": "pending", "key": key, "value": value});
+        forbidden(editor.post("/v1/changes", json!([change])).await, OF_SEARCH);
+    }
     for verb in ["pause", "resume", "cancel"] {
         forbidden(act(&editor, &theirs, verb).await, OF_SEARCH);
         act(&editor, &own, verb).await.ok();

@@ -212,10 +212,11 @@ impl Editor {
         let object = &change.object;
         let mut taken_back = rollouts::of(&self.view, object)
             .filter(|one| one.latest("lapsed").is_none() && one.state != PendingState::Applied);
-        if taken_back.any(|rollout| rollout.ended() == Some(change.version.get())) {
-            notes.push(not_revived(object));
-            return Ok(Some(current.clone()));
-        }
+        // A cancellation stays. Only what the same version changed beside it can be undone.
+        let scope = match taken_back.any(|one| one.ended() == Some(change.version.get())) {
+            true => UndoScope::WholePolicy,
+            false => UndoScope::OneChange,
+        };
         let is_latest = written == current;
         let written = self.standing(
             object,
@@ -225,7 +226,7 @@ impl Editor {
             &mut Vec::new(),
         )?;
         let before = match change.previous {
-            Some(version) => self.standing(object, before, version, UndoScope::OneChange, notes)?,
+            Some(version) => self.standing(object, before, version, scope, notes)?,
             // Without its policy, the flag would get the default in the code, which may be "on".
             None if is_latest
                 && let Some(record) = self.view.kill_switch(object)

@@ -680,13 +680,14 @@ impl Record {
         if entry.before.stage == Stage::Missing
             && response.has_kill_switch
             && entry.after.asked == now.asked
+            && !response.has_new_version
         {
             return Ok(());
         }
         let [old, new] =
             [&entry.after, &entry.before].map(|side| match is_same_rollout(side, now) {
                 true => side.asked.clone(),
-                // The undo of a period cancels a rollout in a version of its own.
+                // A rollout that the undo of a period has cancelled stays cancelled.
                 false => self.standing(side, !matches!(entry.command, Command::UndoSince(_))),
             });
         now.asked.merge(&old, &new, 0)?;
@@ -791,6 +792,20 @@ impl EnvironmentRecord {
             return Err(Stop::Violation("E5: it ended a kill switch".into()));
         }
         self.is_killed = response.has_lasting_kill_switch;
+        // A customer who is given a target is taken out of a scheduled removal.
+        if let Some(waiting) = &mut self.waiting
+            && let Command::Later(
+                Delay::Schedule,
+                Wish::Target(customer, None | Some(Variant::Off)),
+            ) = waiting.command
+        {
+            let [before, after] =
+                [&entry.before, &entry.after].map(|side| side.asked.targets[customer]);
+            let is_named = matches!(entry.command, Command::Edit(Wish::Target(named, Some(_))) if named == customer);
+            if is_named || after.is_some() && after != before {
+                waiting.after = waiting.before.clone();
+            }
+        }
         for earlier in self.history.iter_mut().chain(&mut self.waiting) {
             earlier.since.push(entry.command);
         }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::Audience::{Germany, Pro};
 use super::Command::*;
-use super::Variant::{Alt, On};
+use super::Variant::{Alt, Off, On};
 use super::Wish::*;
 use super::{Audience, Command, Delay, Journey, Plan, ROLLOUT, RULE_ROLLOUT, Stop};
 use crate::edits::journey::world::{FLAG, World, policy_id, put};
@@ -30,6 +30,35 @@ fn continue_with(mut journey: Journey, commands: &[Command]) -> Journey {
         }
     }
     journey
+}
+
+#[test]
+fn the_undo_of_a_period_that_cancelled_a_rollout_can_be_undone() {
+    let start = StartRollout(ROLLOUT);
+    let share = Edit(Percent(None, On, 20));
+    check(2, &[Enable, share, start, UndoSince(2), Undo(1)]);
+    let target = Edit(Target(0, Some(On)));
+    check(2, &[start, target, UndoSince(2), Undo(1)]);
+    check(2, &[Disable, share, start, UndoSince(2), Undo(1), Enable]);
+}
+
+#[test]
+fn a_later_target_stays_when_its_scheduled_removal_is_due() {
+    let removal = Later(Delay::Schedule, Target(0, Some(Off)));
+    check(3, &[removal, Edit(Target(0, Some(Alt))), Enable, Land]);
+}
+
+#[test]
+fn the_first_edit_is_undone_after_a_rollback() {
+    let commands = [
+        Edit(Target(1, Some(On))),
+        StartRollout(ROLLOUT),
+        RollBack,
+        Undo(3),
+        Enable,
+    ];
+    continue_with(Journey::new(2).by_org(), &commands);
+    check(2, &commands);
 }
 
 #[test]
