@@ -137,7 +137,8 @@ fn tags(text: Option<&str>) -> BTreeSet<String> {
 
 fn from_applications(view: &Machine, texts: &Texts<'_>) -> Vec<Removal> {
     let mut found = Vec::new();
-    if view.count(Kind::Application) == 0 {
+    // Every write comes here, and a count would visit all objects.
+    if view.objects(Kind::Application, None, None).next().is_none() {
         return found;
     }
     let tags_after =
