@@ -68,6 +68,8 @@ pub struct Targeting {
     pub flag: Flag,
     pub policy: Policy,
     pub owners: Owners,
+    /// The control of a running rollout to everyone.
+    pub rollout_control: Option<String>,
     /// Whether a segment has the flag's key, and so its default salt.
     pub shares_salt: bool,
     /// Where the last edit made a split out of one variant, or added one.
@@ -266,7 +268,9 @@ impl Targeting {
         let general =
             rules.find(|rule| rule.matches_everyone() && self.owners.of_rule(rule).is_none());
         let general = general.map_or(&self.policy.default, |rule| &rule.serve);
-        let split = split.completed(general, &self.flag)?;
+        // At 100% the default has the rollout's variant, and a rollback would not take that out of the new rule.
+        let control = self.rollout_control.clone().map(Serve::Variant);
+        let split = split.completed(control.as_ref().unwrap_or(general), &self.flag)?;
         let nobody = Serve::Variant(self.flag.control_variant().into());
         self.split(&nobody, &split, self.unused_salt())
     }

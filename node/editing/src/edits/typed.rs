@@ -226,7 +226,12 @@ impl PolicyEdits {
             written => Policy::from_json(written)?,
         };
         let flag = flag.under(Some(&policy));
+        let rollout = view
+            .pending_on(object)
+            .find_map(|(_, change)| change.started_rollout());
+        let rollout = rollout.filter(|ramp| ramp.rule.is_none());
         let mut targeting = Targeting {
+            rollout_control: rollout.map(|ramp| ramp.control.clone()),
             key: object.key().into(),
             flag: flag.clone(),
             owners: Owners::of(view, object, &policy.rules),

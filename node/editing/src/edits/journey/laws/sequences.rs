@@ -43,6 +43,15 @@ fn the_undo_of_a_period_that_cancelled_a_rollout_can_be_undone() {
 }
 
 #[test]
+fn a_new_rule_does_not_keep_the_variant_of_a_rollout_at_100_percent() {
+    let rule = Edit(AddRule(Germany, Alt, 60));
+    check(
+        3,
+        &[StartRollout(ROLLOUT), Advance, Advance, rule, RollBack],
+    );
+}
+
+#[test]
 fn a_later_target_stays_when_its_scheduled_removal_is_due() {
     let removal = Later(Delay::Schedule, Target(0, Some(Off)));
     check(3, &[removal, Edit(Target(0, Some(Alt))), Enable, Land]);
