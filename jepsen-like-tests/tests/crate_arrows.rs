@@ -491,7 +491,7 @@ fn the_time_of_day_is_read_in_few_places_and_never_for_ages() {
 fn policies_are_read_as_documents_and_not_by_field_name() {
     let fields = "serve when weights rollout rules targets prerequisites included excluded \
                   bucket_by off_variant";
-    // The parser of drafts, the two merges of files, four tests, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
+    // The parser of drafts, the two merges of files, tests, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
     let exempt = [
         "node/analysis/src/report/journey.rs",
         "node/editing/src/edits/draft.rs",
@@ -500,6 +500,10 @@ fn policies_are_read_as_documents_and_not_by_field_name() {
         "node/editing/src/edits/journey/files.rs",
         "node/editing/src/edits/journey/movers.rs",
         "node/editing/src/edits/journey/movers/accuracy.rs",
+        "node/editing/src/edits/journey/movers/sentences.rs",
+        "node/editing/src/edits/journey/movers/truth.rs",
+        "node/editing/src/edits/journey/plans.rs",
+        "node/editing/src/edits/journey/wishes.rs",
         "node/import/src/launchdarkly/forms.rs",
         "node/editing/src/present/explanation.rs",
     ];

@@ -127,8 +127,11 @@ async fn apply_tells_its_applied_changes_from_its_manual_ones(released: &Release
         assert_eq!(conflict.status.code(), Some(4), "{conflict:?}");
         assert_eq!(is_enabled(format!("applied-{place}")).await, false);
 
-        released.run(&format!("{apply} --keep"));
-        assert_eq!(is_enabled(format!("applied-{place}")).await, true);
+        // Only the manual change conflicts with the files.
+        let kept = released.command(&format!("{apply} --keep")).output();
+        let plan = String::from_utf8(kept.unwrap().stdout).unwrap();
+        assert!(plan.contains(&format!("not applied policy manual-{place}")));
+        assert!(plan.contains(&format!("change policy applied-{place}")));
         assert_eq!(is_enabled(format!("manual-{place}")).await, false);
     }
 }

@@ -210,17 +210,15 @@ async fn the_gate_passes_new_flags_and_disables_but_no_unknown_use() {
     let mut disable = edit();
     disable[0]["value"]["enabled"] = false.into();
     assert_eq!(objections(&api, disable).await, "");
-    assert_eq!(
-        objections(
-            &api,
-            json!([
-                put("flag", "new", flag()),
-                put("policy", "new", serving("on"))
-            ])
-        )
-        .await,
-        ""
-    );
+    let new = |variant| {
+        json!([
+            put("flag", "new", flag()),
+            put("policy", "new", serving(variant))
+        ])
+    };
+    assert_eq!(objections(&api, new("off")).await, "");
+    let launch = objections(&api, new("on")).await;
+    assert!(launch.contains("100% of subjects move"), "{launch}");
     for expected in [
         "gave 1 of the 2 reads needed",
         "has 100% of its reads moved; the maximum is 5%",

@@ -15,10 +15,12 @@ const NOBODY: f64 = 1e-9;
 
 /// Whether all subjects of `narrow` evidently match `wide`. A false result proves nothing.
 pub(crate) fn covers(wide: &[Clause], narrow: &[Clause]) -> bool {
+    // Older rules are strict, and new ones lenient. They differ only for values that arrive with another type.
+    let options = |clause: &Clause| clause.options().filter(|name| *name != "lenient");
     let implies = |one: &Clause, other: &Clause| {
         let is_same_test = one.attribute == other.attribute
             && one.op == other.op
-            && one.options().eq(other.options())
+            && options(one).eq(options(other))
             && !one.negate
             && !other.negate;
         if !is_same_test {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pennon_client::api::Preview;
-use pennon_evaluator::document::{Document, Policy, is_enabled, with_enabled};
+use pennon_evaluator::document::{Document, Flag, Policy, is_enabled, with_enabled};
 use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::Value;
 
@@ -64,8 +64,10 @@ pub(super) fn is_swap(plan: &Plan, preview: &Preview) -> bool {
                 off(&now) != off(&then)
             }
             Kind::Flag if switches.keys().any(|off| off.key() == one.object.key()) => {
-                let off =
-                    |flag: &Value| Some(flag["variants"][flag["off_variant"].as_str()?].clone());
+                let off = |value| {
+                    let flag = Flag::from_json(value).ok()?;
+                    flag.variants.get(flag.off_variant.as_str()).cloned()
+                };
                 off(&now) != off(&then)
             }
             _ => false,
