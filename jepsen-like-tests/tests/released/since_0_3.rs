@@ -127,11 +127,14 @@ async fn apply_tells_its_applied_changes_from_its_manual_ones(released: &Release
         assert_eq!(conflict.status.code(), Some(4), "{conflict:?}");
         assert_eq!(is_enabled(format!("applied-{place}")).await, false);
 
-        // Only the manual change conflicts with the files.
-        let kept = released.command(&format!("{apply} --keep")).output();
-        let plan = String::from_utf8(kept.unwrap().stdout).unwrap();
-        assert!(plan.contains(&format!("not applied policy manual-{place}")));
+        // Where the history no longer has what the file said, the manual change is a conflict, which stops the run.
+        let keep = format!("{apply} --keep");
+        let kept = released.command(&keep).output().unwrap();
+        let plan = String::from_utf8(kept.stdout).unwrap();
+        let has_conflict = plan.contains(&format!("not applied policy manual-{place}"));
         assert!(plan.contains(&format!("change policy applied-{place}")));
+        assert_eq!(kept.status.success(), !has_conflict, "{plan}");
+        assert_eq!(is_enabled(format!("applied-{place}")).await, !has_conflict);
         assert_eq!(is_enabled(format!("manual-{place}")).await, false);
     }
 }

@@ -39,7 +39,13 @@ pub(super) async fn its_edited_export_merges_with_manual_changes(commit: &'stati
     let apply = "apply -f unfinished/files --yes";
     let conflict = released.command(apply).output().unwrap();
     assert_eq!(conflict.status.code(), Some(4), "{conflict:?}");
-    released.run(&format!("{apply} --keep"));
+    // One conflict stops the whole run, so its file is set aside.
+    let keep = format!("{apply} --keep");
+    let kept = released.command(&keep).output().unwrap();
+    assert_eq!(kept.status.code(), Some(4), "{kept:?}");
+    let file = "unfinished/files/environments/compat/policies/conflicting.json";
+    std::fs::remove_file(released.path(file)).unwrap();
+    released.run(&keep);
     released.replay("applied-edits").await;
 
     // The files changed the country to FR, and people changed the rest.
