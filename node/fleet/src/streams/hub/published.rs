@@ -176,7 +176,9 @@ impl PublishedView {
         };
         let before = (content(&self.view, self.members.as_deref()), self.bound());
         let content = (content(view, members.as_ref()), settings.bound);
-        let visibility = touched.then(|| visibility_of(&self.scope, view, members.as_ref()));
+        // It lists most flags, so an edit of one policy must not compute it again.
+        let may_differ = touched && !self.has_same_visibility(view, members.as_ref());
+        let visibility = may_differ.then(|| visibility_of(&self.scope, view, members.as_ref()));
         let visibility = visibility.filter(|later| *later != *self.visibility);
         let differs = before != content || !self.view.has_same_tokens(view) || visibility.is_some();
         let later = Self {
@@ -189,6 +191,29 @@ impl PublishedView {
             members: members.map(Arc::new),
         };
         (later, differs)
+    }
+
+    /// Whether a later view has the same tokens, tags and hidden flags, and sends the same states. It can be false although it does.
+    fn has_same_visibility(&self, later: &MachineView, members: Option<&Members>) -> bool {
+        if !self.view.has_same_tokens(later) || !self.view.has_same_visibility(later) {
+            return false;
+        }
+        let keys_before = self.members.as_ref().map(|before| &before.now.keys);
+        if keys_before != members.map(|members| &members.now.keys) {
+            return false;
+        }
+        let environment = &self.scope.environment;
+        let Some(before) = self.view.compiled(environment) else {
+            return false;
+        };
+        match later.since(environment, self.view.version()) {
+            Since::Nothing => true,
+            Since::Changes(delta) => {
+                let mut changed = delta.upserts.iter().map(|state| state.state_key());
+                delta.removals.is_empty() && changed.all(|key| before.state(key).is_some())
+            }
+            Since::Full | Since::Ahead => false,
+        }
     }
 
     /// Whether anything changed that this could depend on.
@@ -439,6 +464,8 @@ mod tests {
         let (later, differs) = published.later(&view(machine), None);
         *published = later;
         let whole = published.snapshot().unwrap();
+        let anew = PublishedView::new(scope(), view(machine), None);
+        assert_eq!(published.visibility, anew.visibility);
         for client in clients.iter_mut() {
             match published.standing(Some(client.version())) {
                 Standing::Nothing => {}
@@ -500,6 +527,25 @@ mod tests {
         let elsewhere = ObjectId::segment("other".parse().unwrap(), "s");
         write(&mut machine, elsewhere, "{}");
         assert!(!follow(&mut published, &mut clients, &machine));
+    }
+
+    #[test]
+    fn a_hidden_flag_is_listed_while_it_has_a_state() {
+        let mut machine = furnished();
+        let hidden = FLAG.replace(r#""tags""#, r#""server_only":true,"tags""#);
+        write(&mut machine, ObjectId::flag("c"), &hidden);
+        let scope = Scope {
+            environment: e(),
+            application: None,
+        };
+        let mut published = PublishedView::new(scope.clone(), view(&machine), None);
+        for rules in ["", BY_SEGMENT] {
+            put_policy(&mut machine, "c", rules);
+            published = published.later(&view(&machine), None).0;
+            let anew = PublishedView::new(scope.clone(), view(&machine), None);
+            assert_eq!(published.visibility, anew.visibility);
+            assert!(published.visibility.server_only.contains("c"));
+        }
     }
 
     #[test]
