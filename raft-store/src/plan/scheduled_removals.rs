@@ -107,7 +107,11 @@ fn without(write: &PendingWrite, subjects: &Subjects) -> Option<PendingWrite> {
         let mut edit = MemberEdit::deserialize(&write.value).ok()?;
         edit.ids.retain(|id| !subjects.contains(id));
         narrowed.value = json!(edit);
-        return Some(narrowed).filter(|_| !edit.ids.is_empty());
+        return if edit.ids.is_empty() {
+            None
+        } else {
+            Some(narrowed)
+        };
     }
     // A merge leaves alone the subjects that neither the base nor the new value lists.
     for side in [&mut narrowed.before, &mut narrowed.value] {
@@ -118,12 +122,18 @@ fn without(write: &PendingWrite, subjects: &Subjects) -> Option<PendingWrite> {
         }
     }
     let is_idle = match write.is_of_policy() {
-        true => Policy::from_json(&narrowed.before).ok() == Policy::from_json(&narrowed.value).ok(),
-        false => {
-            Segment::from_json(&narrowed.before).ok() == Segment::from_json(&narrowed.value).ok()
-        }
+        true => is_same::<Policy>(&narrowed.before, &narrowed.value),
+        false => is_same::<Segment>(&narrowed.before, &narrowed.value),
     };
-    Some(narrowed).filter(|_| !is_idle)
+    if is_idle { None } else { Some(narrowed) }
+}
+
+/// A value that cannot be read equals nothing, so that its write is not dropped.
+fn is_same<D: Document + PartialEq>(before: &Value, after: &Value) -> bool {
+    match (D::from_json(before), D::from_json(after)) {
+        (Ok(before), Ok(after)) => before == after,
+        _ => false,
+    }
 }
 
 fn remove_targets(value: &mut Value, subjects: &Subjects) {
