@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::Fault;
 
-use super::{Authority, Decided, DraftBatch, Refused, check_shape, pending};
+use super::checks::check_shape;
+use super::{Authority, Decided, DraftBatch, Refused, pending};
 use crate::machine::Machine;
 use crate::model::command::{Kind, Refusal};
 use crate::model::request::{Operation, Request};
