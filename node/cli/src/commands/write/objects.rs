@@ -7,24 +7,22 @@ use std::path::PathBuf;
 
 use clap::Args;
 use pennon_client::Version;
-use pennon_client::admin::Response;
 use pennon_client::api::{
-    Change, ChangesWritten, DeleteFlagEdit, Expected, LiveReview, ObjectName, Operation, Preview,
-    PreviewRequest, WriteOperation, Written, ops,
+    Change, ChangesWritten, DeleteFlagEdit, Expected, ObjectName, Operation, PreviewRequest,
+    WriteOperation, Written, ops,
 };
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
 use super::WriteArgs;
-use super::single::{Saved, Single, send};
-use super::submit::{Outcome, Proposal, Submission, submit};
+use super::single::{Remade, Saved, Single, send};
+use super::submit::{Submission, submit};
 use crate::commands::delivery;
 use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::document::read_file;
 use crate::input::values::InputArgs;
-use crate::output::review::Review;
 use crate::output::terminal::{object_name, shown};
 use crate::output::warnings;
 use crate::remote::connection::{CliContext, decode};
@@ -109,62 +107,6 @@ pub(crate) enum Precondition {
     Read(Expected),
 }
 
-/// The write of one object, which is made anew for another precondition.
-struct ObjectWrite<'a, O, F> {
-    object: &'a ObjectName,
-    precondition: Precondition,
-    operation: F,
-    single: Single<O>,
-}
-
-impl<O, F> Submission for ObjectWrite<'_, O, F>
-where
-    O: WriteOperation + Clone,
-    F: Fn(Expected) -> O,
-{
-    type Written = Response<O::Response>;
-
-    async fn propose(
-        &mut self,
-        context: &CliContext,
-        args: &WriteArgs,
-        is_seen: bool,
-    ) -> Result<Proposal, Failure> {
-        if is_seen && matches!(self.precondition, Precondition::Read(_)) {
-            self.single.operation = (self.operation)(current(context, self.object).await?);
-        }
-        let mut proposal = self.single.propose(context, args, is_seen).await?;
-        // The diff of a new object that serves nobody would only repeat the command line.
-        let is_new = matches!(self.precondition, Precondition::Given(Expected::Absent));
-        if is_new && proposal.preview.effects_total == 0 && !args.is_dry_run() {
-            proposal.preview.diffs.clear();
-        }
-        Ok(proposal)
-    }
-
-    fn draw(&self, context: &CliContext, preview: &Preview) -> Result<(), Failure> {
-        self.single.draw(context, preview)
-    }
-
-    async fn count_reads(
-        &self,
-        context: &CliContext,
-        args: &WriteArgs,
-        preview: &Preview,
-    ) -> Result<LiveReview, Failure> {
-        self.single.count_reads(context, args, preview).await
-    }
-
-    async fn write(
-        &mut self,
-        context: &CliContext,
-        args: &WriteArgs,
-        review: &Review,
-    ) -> Result<Outcome<Self::Written>, Failure> {
-        self.single.write(context, args, review).await
-    }
-}
-
 /// Submits the operation that writes one object under a precondition.
 pub(crate) async fn send_object<O: WriteOperation + Clone>(
     context: &CliContext,
@@ -175,13 +117,20 @@ pub(crate) async fn send_object<O: WriteOperation + Clone>(
     live: &LiveArgs,
 ) -> Result<Option<Saved<O::Response>>, Failure> {
     let (Precondition::Given(expected) | Precondition::Read(expected)) = precondition;
-    let mut write = ObjectWrite {
-        object,
-        precondition,
-        single: Single::new(operation(expected)),
-        operation,
+    let propose = async |single: &mut Single<O>, args: &WriteArgs, is_seen| {
+        if is_seen && matches!(precondition, Precondition::Read(_)) {
+            single.operation = operation(current(context, object).await?);
+        }
+        let mut proposal = single.propose(context, args, is_seen).await?;
+        // The diff of a new object that serves nobody would only repeat the command line.
+        let is_new = matches!(precondition, Precondition::Given(Expected::Absent));
+        if is_new && proposal.preview.effects_total == 0 && !args.is_dry_run() {
+            proposal.preview.diffs.clear();
+        }
+        Ok(proposal)
     };
-    let submitted = submit(context, args, live, &mut write).await?;
+    let single = Single::new(operation(expected));
+    let submitted = submit(context, args, live, &mut Remade { single, propose }).await?;
     submitted.saved(context).await
 }
 
@@ -255,33 +204,24 @@ impl DeleteCommand {
 
     /// Deletes a flag and its policies in one change set.
     pub(crate) async fn run_with_policies(&self, context: &CliContext) -> Result<(), Failure> {
-        let mut deletion = FlagDeletion {
-            command: self,
-            single: Single::new(ops::PostChanges::new(&json!([]))),
+        // The node lists the policies of the flag for each review.
+        let propose = async |single: &mut Single<ops::PostChanges>, args: &WriteArgs, is_seen| {
+            single.operation = self.deletion_with_policies(context, args).await?;
+            single.propose(context, args, is_seen).await
         };
+        let single = Single::new(ops::PostChanges::new(&json!([])));
+        let mut deletion = Remade { single, propose };
         let submitted = submit(context, &self.why, &LiveArgs::default(), &mut deletion).await?;
         report_all(context, submitted.saved(context).await?)
     }
-}
 
-/// The node lists the policies of the flag for each review.
-struct FlagDeletion<'a> {
-    command: &'a DeleteCommand,
-    single: Single<ops::PostChanges>,
-}
-
-impl Submission for FlagDeletion<'_> {
-    type Written = Response<ChangesWritten>;
-
-    async fn propose(
-        &mut self,
+    async fn deletion_with_policies(
+        &self,
         context: &CliContext,
         args: &WriteArgs,
-        is_seen: bool,
-    ) -> Result<Proposal, Failure> {
-        let command = self.command;
+    ) -> Result<ops::PostChanges, Failure> {
         let delete_flag = Some(build!(DeleteFlagEdit {
-            flag: command.key.clone()
+            flag: self.key.clone()
         }));
         let request = build!(PreviewRequest {
             delete_flag,
@@ -292,36 +232,13 @@ impl Submission for FlagDeletion<'_> {
         let preview = preview.map_err(|failure| failure.with_option("at"))?;
         let mut changes: Vec<Change> = decode(&json!(preview.changes))?;
         for change in &mut changes {
-            if command.force {
+            if self.force {
                 change.expected_version = None;
             } else if change.object.kind == Kind::Flag.as_str() {
-                change.expected_version = command.if_version.or(change.expected_version);
+                change.expected_version = self.if_version.or(change.expected_version);
             }
         }
-        self.single.operation = ops::PostChanges::new(&json!(changes));
-        self.single.propose(context, args, is_seen).await
-    }
-
-    fn draw(&self, context: &CliContext, preview: &Preview) -> Result<(), Failure> {
-        self.single.draw(context, preview)
-    }
-
-    async fn count_reads(
-        &self,
-        context: &CliContext,
-        args: &WriteArgs,
-        preview: &Preview,
-    ) -> Result<LiveReview, Failure> {
-        self.single.count_reads(context, args, preview).await
-    }
-
-    async fn write(
-        &mut self,
-        context: &CliContext,
-        args: &WriteArgs,
-        review: &Review,
-    ) -> Result<Outcome<Self::Written>, Failure> {
-        self.single.write(context, args, review).await
+        Ok(ops::PostChanges::new(&json!(changes)))
     }
 }
 

@@ -24,6 +24,12 @@ pub(crate) struct Single<O> {
 /// Disables, cancellations, pauses and revocations do not wait for a review. Only their dry run has one.
 pub(crate) struct Stop<O>(pub(crate) Single<O>);
 
+/// A request that `propose` can replace before each review.
+pub(crate) struct Remade<O, F> {
+    pub(crate) single: Single<O>,
+    pub(crate) propose: F,
+}
+
 impl<O> Single<O> {
     pub(crate) fn new(operation: O) -> Self {
         Self {
@@ -109,6 +115,45 @@ impl<O: WriteOperation + Clone> Submission for Stop<O> {
         // Without a review that could fail the same way, a conflict would be repeated in vain.
         let written = self.0.write(context, args, review).await;
         written.map_err(Failure::for_good)
+    }
+}
+
+impl<O, F> Submission for Remade<O, F>
+where
+    O: WriteOperation + Clone,
+    F: AsyncFn(&mut Single<O>, &WriteArgs, bool) -> Result<Proposal, Failure>,
+{
+    type Written = Response<O::Response>;
+
+    async fn propose(
+        &mut self,
+        _: &CliContext,
+        args: &WriteArgs,
+        is_seen: bool,
+    ) -> Result<Proposal, Failure> {
+        (self.propose)(&mut self.single, args, is_seen).await
+    }
+
+    fn draw(&self, context: &CliContext, preview: &Preview) -> Result<(), Failure> {
+        self.single.draw(context, preview)
+    }
+
+    async fn count_reads(
+        &self,
+        context: &CliContext,
+        args: &WriteArgs,
+        preview: &Preview,
+    ) -> Result<LiveReview, Failure> {
+        self.single.count_reads(context, args, preview).await
+    }
+
+    async fn write(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        review: &Review,
+    ) -> Result<Outcome<Self::Written>, Failure> {
+        self.single.write(context, args, review).await
     }
 }
 
