@@ -119,14 +119,31 @@ fn a_swap_writes_nothing_before_its_gate_or_approval() {
 
 #[test]
 fn a_commit_with_a_conflict_writes_only_its_disables() {
+    for option in ["--keep", ""] {
+        let node = Single::with_flag();
+        let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
+        node.run("flag rollout h on=50 -e prod").exits(0);
+        let files = directory.path().display();
+        node.run(format!("apply -f {files} --yes {option}").trim_end())
+            .exits(4)
+            .complains("nothing else was applied");
+        assert!(!is_on(&node), "{option}");
+    }
+}
+
+#[test]
+fn a_conflict_does_not_undo_a_manual_enable() {
     let node = Single::with_flag();
-    let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
-    node.run("flag rollout h on=50 -e prod").exits(0);
+    node.run("flag create g").exits(0);
+    node.run("flag disable g -e prod").exits(0);
+    let directory = tempfile::tempdir().unwrap();
     let files = directory.path().display();
-    node.run(&format!("apply -f {files} --yes --keep"))
+    node.run(&format!("export -f {files}")).exits(0);
+    node.run("flag enable g -e prod").exits(0);
+    node.run(&format!("apply -f {files} --yes"))
         .exits(4)
-        .complains("nothing else was applied");
-    assert!(!is_on(&node));
+        .complains("nothing was applied");
+    assert!(is_on(&node));
 }
 
 #[test]

@@ -31,7 +31,7 @@ use clap::Args;
 use pennon_client::api::{LiveReview, Preview};
 use pennon_evaluator::Code;
 
-use self::apply::Run;
+use self::apply::{Conflict, Run};
 use self::export::export_to;
 use self::merge::ManualChanges;
 pub use self::mirror::{Mirror, SaveTimes};
@@ -91,7 +91,7 @@ Examples:
 Up to 10,000 changes or 15 MiB are applied atomically; more need several change sets, which the
 preview says. Overwriting a manual change made since the export is a conflict (exit code 4) unless
 you pass --keep or --force. Changes made by an earlier apply never conflict, so apply revisions in order.
-Only disables go ahead of a gate, an approval or, with --keep, a conflict, unless the run also
+Only disables go ahead of a gate, an approval or a conflict, unless the run also
 gives users another flag. --prune exits with 4 for an empty folder, unless pennon.json claims it:
 {\"owns\": [\"flags\", \"environments/*/policies\"]}.
 For a pipeline, prefer pennon sync.")]
@@ -272,14 +272,17 @@ pub async fn apply(command: ApplyCommand, context: CliContext) -> Result<(), Fai
         false => ManualChanges::Overwrite,
     };
     let make_plan = async || {
-        let mut plan = plan(&context, &command.scope, choice, command.markdown).await?;
+        let compare = |choice| plan(&context, &command.scope, choice, command.markdown);
+        let mut plan = compare(choice).await?;
         plan.cancelled = Some(Vec::new());
         plan.keeps_pending = command.keep_pending;
-        let conflict = match command.force {
-            true => later_kill_switches(&plan),
-            false => plan.conflict(),
+        let refusal: fn(&Plan, &str) -> Failure = match command.force {
+            true if !plan.conflicts().is_empty() => later_kill_switches,
+            false if plan.overwrites() => Plan::manual_changes,
+            _ => return Ok((plan, None)),
         };
-        Ok((plan, conflict))
+        let merged = Box::new(compare(ManualChanges::Keep).await?);
+        Ok((plan, Some(Conflict::Overwrite { merged, refusal })))
     };
     let mut run = Run::new(make_plan, &command.live, command.markdown);
     run.run(&context, &command.why).await?;
@@ -295,14 +298,11 @@ pub async fn apply(command: ApplyCommand, context: CliContext) -> Result<(), Fai
 }
 
 /// The refusal of a plan that overwrites manual changes. Its only conflicts are kill switches.
-fn later_kill_switches(plan: &Plan) -> Option<Failure> {
-    if plan.conflicts().is_empty() {
-        return None;
-    }
-    let text = "nothing was applied, because a kill switch is newer than the files";
+fn later_kill_switches(plan: &Plan, outcome: &str) -> Failure {
+    let text = format!("{outcome}, because a kill switch is newer than the files");
     let conflicts = plan.conflicts().iter().take(SHOWN_MAX);
     let failure = conflicts.fold(Failure::new(Exit::Conflict, text), Failure::hint);
-    Some(failure.hint("Run pennon export first, which merges the kill switch into the files."))
+    failure.hint("Run pennon export first, which merges the kill switch into the files.")
 }
 
 /// Reads everything that the token may see.

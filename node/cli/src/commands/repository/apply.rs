@@ -5,7 +5,7 @@ use pennon_evaluator::Code;
 use pennon_raft_store::legacy::origin::APPLIED_REASON;
 use serde_json::json;
 
-use super::disables::{Disables, is_swap, names, only_disables, switches};
+use super::disables::{has_free_disables, is_swap, names, only_disables, switches, write_disables};
 use super::plan::Plan;
 use super::{SETTLE, print_markdown, records, requests};
 use crate::commands::change_sets::Posted;
@@ -15,12 +15,25 @@ use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
 use crate::failure::{Exit, Failure};
 use crate::output::review::Review;
-use crate::output::terminal::{SHOWN_MAX, Terminal};
+use crate::output::terminal::{SHOWN_MAX, Terminal, is_interactive};
 use crate::output::warnings;
 use crate::remote::connection::CliContext;
 
-/// A plan, and its refusal if it would overwrite something.
-pub(super) type Planned = (Plan, Option<Failure>);
+/// A plan, and its conflict if it would overwrite something.
+pub(super) type Planned = (Plan, Option<Conflict>);
+
+/// Why a plan cannot be written.
+pub(super) enum Conflict {
+    /// The refusal of a run that writes nothing.
+    Whole(Failure),
+    /// `apply` would overwrite manual changes or kill switches.
+    Overwrite {
+        /// The plan that keeps them. Only there is a file's own disable told from a file that is out of date.
+        merged: Box<Plan>,
+        /// Makes the refusal from the plan, and the words for what was not applied.
+        refusal: fn(&Plan, &str) -> Failure,
+    },
+}
 
 /// The files of a directory as a write.
 pub(super) struct Run<'a, F> {
@@ -57,7 +70,7 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         let conflict = self.make_plan(context, &args).await?;
         let writes_nothing = self.plan.is_empty() || args.is_dry_run();
         let submitted = match conflict {
-            Some(conflict) => Err(conflict),
+            Some(conflict) => Err(self.refuse(context, &args, conflict).await),
             None => self.submit(context, &args).await,
         };
         let (review, failure) = match &submitted {
@@ -86,12 +99,12 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         }
     }
 
-    /// Makes and draws a new plan. Returns its refusal.
+    /// Makes and draws a new plan. Returns its conflict.
     async fn make_plan(
         &mut self,
         context: &CliContext,
         args: &WriteArgs,
-    ) -> Result<Option<Failure>, Failure> {
+    ) -> Result<Option<Conflict>, Failure> {
         let (plan, conflict) = (self.make_plan)().await?;
         self.plan = plan;
         // Also what is not asked about is in the log of whoever did it.
@@ -103,26 +116,44 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         Ok(conflict)
     }
 
+    /// Writes the disables that need not wait for a conflict, and returns the failure of the run.
+    async fn refuse(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+        conflict: Conflict,
+    ) -> Failure {
+        let (mut merged, refusal) = match conflict {
+            Conflict::Whole(failure) => return failure,
+            Conflict::Overwrite { merged, refusal } => (merged, refusal),
+        };
+        let can_agree = args.yes || is_interactive();
+        if can_agree && has_free_disables(context, args, &merged).await {
+            match write_disables(context, args, &mut merged).await {
+                Ok(posted) => self.disabled = posted,
+                Err(failure) => return failure,
+            }
+        }
+        refusal(&self.plan, self.not_applied())
+    }
+
+    fn not_applied(&self) -> &'static str {
+        match self.disabled {
+            Some(_) => "nothing else was applied",
+            None => "nothing was applied",
+        }
+    }
+
     async fn submit(
         &mut self,
         context: &CliContext,
         args: &WriteArgs,
     ) -> Result<Submitted<Posted>, Failure> {
         if self.should_disable_first(context, args).await {
-            let no_gate = LiveArgs::default();
-            let submitted = submit(context, args, &no_gate, &mut Disables(&mut self.plan)).await?;
-            if let Outcome::Written(posted) = submitted.outcome {
-                let version = posted.written.version;
-                let terminal = &context.terminal;
-                terminal.note(format!(
-                    "turned off at version {version}; to undo that: pennon undo {version}"
-                ));
-                warnings::report_general(terminal, &posted.written.warnings);
-                let rest = names(self.plan.differences.iter().map(|one| &one.object));
-                if !rest.is_empty() {
-                    terminal.note(format!("still to apply: {rest}"));
-                }
-                self.disabled = Some(posted);
+            self.disabled = write_disables(context, args, &mut self.plan).await?;
+            let rest = names(self.plan.differences.iter().map(|one| &one.object));
+            if !rest.is_empty() {
+                context.terminal.note(format!("still to apply: {rest}"));
             }
         }
         let live = self.live;
@@ -198,10 +229,8 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         if plan.conflicts().is_empty() {
             return Ok(());
         }
-        let text = match self.disabled {
-            Some(_) => "nothing else was applied, because these edits conflict with the cluster:",
-            None => "nothing was applied, because these edits conflict with the cluster:",
-        };
+        let outcome = self.not_applied();
+        let text = format!("{outcome}, because these edits conflict with the cluster:");
         let conflicts = plan.conflicts().iter().take(SHOWN_MAX);
         let failure = conflicts.fold(Failure::new(Exit::Conflict, text), Failure::hint);
         Err(failure.hint(SETTLE))
@@ -267,7 +296,7 @@ impl<F: AsyncFn() -> Result<Planned, Failure>> Submission for Run<'_, F> {
         if std::mem::replace(&mut self.is_reviewed, true)
             && let Some(conflict) = self.make_plan(context, args).await?
         {
-            return Err(conflict);
+            return Err(self.refuse(context, args, conflict).await);
         }
         self.check_whole()?;
         let plan = &self.plan;

@@ -10,11 +10,13 @@ use serde_json::Value;
 use super::cluster::Held;
 use super::plan::{Difference, Plan};
 use crate::commands::change_sets::{ChangeSets, Posted, RecordChanges, Write};
+use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
-use crate::commands::write::submit::{Outcome, Proposal, Question, Submission};
+use crate::commands::write::submit::{Outcome, Proposal, Question, Submission, submit};
 use crate::failure::Failure;
 use crate::output::review::Review;
 use crate::output::terminal::{SHOWN_MAX, shown, some_of};
+use crate::output::warnings;
 use crate::remote::connection::CliContext;
 use pennon_editing::compact::Compact;
 
@@ -80,8 +82,37 @@ pub(super) fn is_swap(plan: &Plan, preview: &Preview) -> bool {
     changes_off_value || groups.any(|group| group.direction == "gain")
 }
 
+/// Whether a plan that cannot be written whole has disables for now that make sense without the rest.
+pub(super) async fn has_free_disables(context: &CliContext, args: &WriteArgs, plan: &Plan) -> bool {
+    if args.is_dry_run() || args.is_scheduled() || switches(plan).is_empty() {
+        return false;
+    }
+    // A rest that cannot be reviewed gives nobody another flag.
+    let preview = plan.change_sets().preview(context, false).await;
+    !is_swap(plan, &preview.unwrap_or_default())
+}
+
 /// Commits only the edits from on to off, and takes them out of the plan.
-pub(super) struct Disables<'a>(pub(super) &'a mut Plan);
+pub(super) async fn write_disables(
+    context: &CliContext,
+    args: &WriteArgs,
+    plan: &mut Plan,
+) -> Result<Option<Posted>, Failure> {
+    let no_gate = LiveArgs::default();
+    let submitted = submit(context, args, &no_gate, &mut Disables(plan)).await?;
+    let Outcome::Written(posted) = submitted.outcome else {
+        return Ok(None);
+    };
+    let version = posted.written.version;
+    let terminal = &context.terminal;
+    terminal.note(format!(
+        "turned off at version {version}; to undo that: pennon undo {version}"
+    ));
+    warnings::report_general(terminal, &posted.written.warnings);
+    Ok(Some(posted))
+}
+
+struct Disables<'a>(&'a mut Plan);
 
 impl Submission for Disables<'_> {
     type Written = Posted;

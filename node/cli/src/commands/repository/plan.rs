@@ -139,21 +139,25 @@ impl Plan {
         &self.not_applied[self.undeclared..]
     }
 
-    /// The failure to be had when something was changed by hand.
-    pub(super) fn conflict(&self) -> Option<Failure> {
+    /// Whether it would overwrite something that was changed by hand.
+    pub(super) fn overwrites(&self) -> bool {
+        let mut differences = self.differences.iter();
+        differences.any(|one| !one.overwrites.is_empty())
+    }
+
+    /// The refusal of such a plan.
+    pub(super) fn manual_changes(&self, outcome: &str) -> Failure {
         let differences = self.differences.iter();
         let by_hand = differences.filter(|one| !one.overwrites.is_empty());
         let objects = match by_hand.clone().count() {
-            0 => return None,
             1 => "1 object was".to_owned(),
             n => format!("{n} objects were"),
         };
         // A missing file has no version, so a change before the export looks like one after it.
         let prunes = by_hand.clone().any(|one| one.path.is_none());
         let when = if prunes { "" } else { " since the export" };
-        let text = format!(
-            "{objects} changed manually{when}, in conflict with the files; nothing was applied"
-        );
+        let text =
+            format!("{objects} changed manually{when}, in conflict with the files; {outcome}");
         let mut failure = Failure::new(Exit::Conflict, text);
         for one in by_hand.take(SHOWN_MAX) {
             for change in &one.overwrites {
@@ -170,10 +174,10 @@ impl Plan {
             "Use --keep to merge the files with these changes, or --force to overwrite them.",
         );
         // An export would bring back the files that were deleted.
-        Some(match prunes {
+        match prunes {
             true => failure,
             false => failure.hint("To merge them into the files: pennon export."),
-        })
+        }
     }
 
     pub(super) fn change_sets(&self) -> ChangeSets<'_> {

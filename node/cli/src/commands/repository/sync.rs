@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use pennon_client::api::{SyncConflict, SyncRequest};
 
-use super::apply::Run;
+use super::apply::{Conflict, Planned, Run};
 use super::files::Files;
 use super::merge::{self, Merge};
 use super::plan::Plan;
@@ -71,7 +71,7 @@ pub async fn sync(command: SyncCommand, context: CliContext) -> Result<(), Failu
 
 impl SyncCommand {
     /// With the refusal, if there are conflicts.
-    async fn plan(&self, context: &CliContext) -> Result<(Plan, Option<Failure>), Failure> {
+    async fn plan(&self, context: &CliContext) -> Result<Planned, Failure> {
         let root = &self.directory.path;
         let files = Files::read(root)?.non_empty(root)?;
         let name = name_of(&files, root)?;
@@ -91,7 +91,7 @@ impl SyncCommand {
         plan.prunes = self.prune;
         plan.cancelled = Some(Vec::new());
         plan.add(&files, planned)?;
-        Ok((plan, conflict))
+        Ok((plan, conflict.map(Conflict::Whole)))
     }
 }
 

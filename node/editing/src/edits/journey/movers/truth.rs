@@ -278,5 +278,5 @@ fn no_sentence_of_a_few_ordinary_edits_is_false() {
 #[test]
 #[ignore = "takes minutes; scripts/check review-accuracy runs it"]
 fn the_accuracy_of_many_sentences_is_complete_and_few_are_vague() {
-    assert!(search(1_000..1_200) <= 15.0);
+    assert!(search(5_000..5_200) <= 15.0);
 }
