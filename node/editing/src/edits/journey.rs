@@ -3,6 +3,7 @@
 //! [`laws`] checks that subjects get what was asked for. This module checks that each review comes true, also for imported
 //! flags, and has the steps that the other journeys share.
 
+mod actions;
 mod enables;
 mod files;
 mod imported;
@@ -12,6 +13,7 @@ mod plans;
 mod projects;
 mod reach;
 mod releases;
+mod rollouts;
 mod safety;
 mod tokens;
 mod wishes;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{EnvironmentKey, Snapshot, Subject};
+use pennon_evaluator::{Digest, EnvironmentKey, Snapshot, Subject};
 use pennon_import::{Translation, Vendor};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
@@ -407,17 +407,15 @@ impl World {
     }
 
     pub(super) fn start_rollout(&mut self, object: &ObjectId, ramp: &Value) -> Option<Done> {
-        let mut ramp = Ramp::parse(&ramp.to_string()).ok();
-        if let Some(ramp) = &mut ramp {
-            splits::complete_rollout(&self.machine, object, ramp);
-        }
+        let mut ramp = Ramp::parse(&ramp.to_string()).ok()?;
+        splits::complete_rollout(&self.machine, object, &mut ramp);
         let change = build!(PendingChange {
             writes: vec![self.with_placeholder(PendingWrite::new(
                 object,
                 PendingOp::Rollout,
                 Value::Null
             ))],
-            rollout: ramp
+            rollout: Some(ramp)
         });
         self.commit(vec![
             PendingAction::Create(change.into()).into_write("new", Expected::Any),
@@ -630,7 +628,20 @@ impl World {
     }
 
     /// Plans and applies a change set, and returns the warnings of its response.
-    pub(super) fn commit(&mut self, mut writes: Vec<RequestedWrite>) -> Option<Done> {
+    pub(super) fn commit(&mut self, writes: Vec<RequestedWrite>) -> Option<Done> {
+        self.commit_onto(writes, None)
+    }
+
+    /// The same for the change set of a restore.
+    pub(super) fn restore(&mut self, writes: Vec<RequestedWrite>) -> Option<Done> {
+        self.commit_onto(writes, Some(self.machine.digest()))
+    }
+
+    fn commit_onto(
+        &mut self,
+        mut writes: Vec<RequestedWrite>,
+        onto: Option<Digest>,
+    ) -> Option<Done> {
         if self.has_loss(&writes) {
             return None;
         }
@@ -655,6 +666,7 @@ impl World {
         if self.caller.token().is_some() {
             request.writes.extend(self.caller.relies_on());
         }
+        request.onto = onto;
         request.overrides_approval = matches!(self.manner, Manner::Overriding);
         let before = self.machine.clone();
         let items = match DraftBatch::on(&before).at(self.now_ms).plan(&request) {

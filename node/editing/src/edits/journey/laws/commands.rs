@@ -2,21 +2,18 @@
 
 use pennon_client::api;
 use pennon_evaluator::Op;
-use pennon_evaluator::document::{Clause, Prerequisite, is_enabled};
-use pennon_raft_store::command::{Expected, ObjectId};
+use pennon_evaluator::document::{Clause, Prerequisite};
+use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::Operation;
-use pennon_raft_store::values::{
-    Author, KillSwitch, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite,
-    Shortcut,
-};
+use pennon_raft_store::values::PendingAction;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::record::{Record, Response, Stage};
 use super::{Audience, Command, Delay, Plan, Variant, Wish};
-use crate::earlier::{Earlier, concerns};
 use crate::edits::journey::Step;
+use crate::edits::journey::actions::second_author;
 use crate::edits::journey::world::{
     Done, ENVIRONMENTS, FLAG, Manner, World, policy_id, put, write,
 };
@@ -50,13 +47,6 @@ fn digest_without_versions(text: &str) -> u64 {
         .split(['-', 'x'])
         .map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit()));
     xxh3_64(String::from_iter(parts).as_bytes())
-}
-
-fn second_author() -> Author {
-    Author {
-        id: "name/second".into(),
-        actor: "second".into(),
-    }
 }
 
 fn condition(audience: Audience, values: usize) -> Vec<Clause> {
@@ -220,7 +210,7 @@ impl Cluster {
                 Some(Done::default())
             }
             Command::Land => match self.waiting[record.here].take()? {
-                WaitingEdit::Pending(key) => land(world, &key),
+                WaitingEdit::Pending(key) => world.land(&key),
                 WaitingEdit::DraftBatch { base, value } => world.save_draft(&policy, base, value),
             },
             Command::Enable => world.take(here, &Step::Switch(true)),
@@ -235,7 +225,7 @@ impl Cluster {
             Command::Advance => world.take(here, &Step::Advance),
             Command::Cancel => world.act(here, PendingAction::Cancel),
             Command::RollBack => world.take(here, &Step::RollBack),
-            Command::Keep => keep(world, here),
+            Command::Keep => world.keep(here),
             Command::StartExperiment(traffic) => world.take(
                 here,
                 &Step::StartExperiment {
@@ -269,7 +259,7 @@ impl Cluster {
                 world.commit(vec![write(copy, Operation::Enable(true))])
             }
             Command::Undo(back) => world.undo(world.changes_at(past(back).1)),
-            Command::UndoSince(back) => undo_since(world, here, &past(back).0),
+            Command::UndoSince(back) => world.undo_since(here, &past(back).0),
             Command::UndoTo(back) => {
                 let then = crate::earlier::EarlierPolicy {
                     written_at: past(back).0.object(&policy)?.version,
@@ -307,69 +297,4 @@ fn delay_edit(world: &mut World, delay: Delay, wish: Wish, record: &Record) -> O
         "{here}-{}",
         world.machine.version()
     )))
-}
-
-/// Resumes and approves a change as needed, and applies it. `None` if it has lapsed.
-fn land(world: &mut World, key: &str) -> Option<Done> {
-    let state = |world: &World| world.machine.pending(key).map(|change| change.state);
-    if state(world)? == PendingState::Suspended {
-        world.act_on(key, PendingAction::Resume(second_author()))?;
-    }
-    if state(world)? == PendingState::AwaitingApproval {
-        let approval = PendingAction::Approve {
-            id: "name/first".into(),
-            is_override: false,
-        };
-        world.act_on(key, approval)?;
-    }
-    let done = world.act_on(key, PendingAction::Apply(None))?;
-    (world.changes()[key].state == PendingState::Applied).then_some(done)
-}
-
-fn keep(world: &mut World, here: &str) -> Option<Done> {
-    let change = build!(PendingChange {
-        writes: vec![PendingWrite::new(
-            &policy_id(here),
-            PendingOp::Put,
-            Value::Null
-        )],
-        shortcut: Some(build!(Shortcut { keeps: true }))
-    });
-    world.commit(vec![
-        PendingAction::Create(change.into()).into_write("new", Expected::Any),
-    ])?;
-    land(world, &format!("{here}-{}", world.machine.version()))
-}
-
-fn undo_since(world: &mut World, here: &str, then: &Machine) -> Option<Done> {
-    let environment = here.parse().unwrap();
-    let now = &world.machine;
-    let objects = then
-        .all_objects()
-        .chain(now.all_objects())
-        .map(|(object, _)| object);
-    let changed =
-        objects.filter(|one| concerns(one, &environment) && then.object(one) != now.object(one));
-    let value = |object| {
-        then.object(object)
-            .map(|found| (found.version, found.value.clone()))
-    };
-    let is_off = now.text(&policy_id(here)).and_then(is_enabled) == Some(false);
-    let earlier = Earlier {
-        changed: changed
-            .map(|object| (object.clone(), value(object)))
-            .collect(),
-        disables: is_off
-            .then(|| (policy_id(here), KillSwitch::default()))
-            .into_iter()
-            .collect(),
-        trimmed: Vec::new(),
-        version: then.version(),
-        environment,
-    };
-    let edit = build!(api::UndoSinceEdit {
-        environment: here.into()
-    });
-    let review = world.editor().undo_since(&earlier, &edit).ok()?;
-    world.save(review)
 }

@@ -1,0 +1,201 @@
+//! Searches sequences of writes beside a rollout for a violation of the laws R1 to R7 in `docs/reference/guarantees.md`.
+//!
+//! Each sequence runs in two clusters, of which only one has the rollout. After every command, a copy of that one takes the
+//! rollout back, and must then serve what the other serves.
+
+mod checks;
+mod commands;
+
+use std::collections::BTreeMap;
+
+use pennon_raft_store::level::Planted;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use self::commands::{Change, Command, Plan, Side, Start};
+
+const COMMANDS: usize = 10;
+
+#[derive(Clone)]
+struct Twins {
+    with: Side,
+    without: Side,
+    /// The latest rollout that has started.
+    plan: Option<Plan>,
+}
+
+impl Twins {
+    /// `None` if the command is refused.
+    fn after(&self, command: Command) -> Option<Self> {
+        let mut next = self.clone();
+        next.with.run(command)?;
+        match command {
+            Command::StartRollout(plan) => {
+                next.plan = Some(plan);
+                next.without.launch(&self.with);
+            }
+            Command::Advance | Command::Resume | Command::Keep => {}
+            Command::Cancel | Command::RollBack => next.without.follow_switch(&next.with),
+            // If only the cluster without a rollout refuses this, the rollback will fail.
+            Command::RemoveVariant(_) => drop(next.without.run(command)),
+            _ => next.without.run(command)?,
+        }
+        // A percentage that was kept is the user's own from now on.
+        let had_rollout = self.with.is_rolling() || matches!(command, Command::StartRollout(_));
+        if had_rollout && next.with.has_kept() {
+            next.without.world = next.with.world.clone();
+            next.without.writes = next.with.writes.clone();
+            next.without.scheduled = next.with.scheduled.clone();
+        }
+        Some(next)
+    }
+}
+
+fn random_change(random: &mut StdRng) -> Change {
+    let all = [
+        Change::AddRule,
+        Change::Block,
+        Change::Widen,
+        Change::Narrow,
+        Change::Rename,
+        Change::MoveLast,
+        Change::RemoveRule,
+        Change::ServeRule("v3"),
+        Change::ServeDefault("v3"),
+        Change::ServeDefault("v1"),
+        Change::Target,
+    ];
+    *all.choose(random).unwrap()
+}
+
+fn random_plan(random: &mut StdRng) -> Plan {
+    let steps = [&[30, 100][..], &[100], &[30, 60], &[30, 60, 100]];
+    Plan {
+        is_of_rule: random.random(),
+        steps: steps.choose(random).unwrap(),
+        guard: *[None, Some("query"), Some("query"), Some("metric")]
+            .choose(random)
+            .unwrap(),
+    }
+}
+
+fn random_command(random: &mut StdRng) -> Command {
+    use Command::*;
+    let change = random_change(random);
+    let back = random.random_range(1..4);
+    match random.random_range(0..44) {
+        0..4 => Edit(change),
+        4..8 => Put(change),
+        8..11 => Sync(change),
+        11 => PutExport,
+        12..15 => Save,
+        15..18 => Restore,
+        18 | 19 => Undo(back),
+        20 => UndoTo,
+        21 => UndoSince,
+        22 => PromoteHere,
+        23 => PromoteAway,
+        24 => Schedule(change),
+        25 | 26 => Land,
+        27..30 => RemoveVariant(["v1", "v1", "v2", "v3"].choose(random).unwrap()),
+        30 => Disable,
+        31 => Enable,
+        32 => Resume,
+        33..38 => Advance,
+        38 => Cancel,
+        39 | 40 => RollBack,
+        41 => Keep,
+        _ => StartRollout(random_plan(random)),
+    }
+}
+
+/// The violations, each with its sequence, and how often each kind of command was accepted, in all and at 100%.
+#[derive(Default)]
+struct Findings {
+    violations: Vec<String>,
+    taken: BTreeMap<String, [usize; 2]>,
+}
+
+fn search(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Findings {
+    let mut findings = Findings::default();
+    let starts = Start::ALL.map(|start| (start, Side::new(start, planted)));
+    for seed in seeds {
+        let mut random = StdRng::seed_from_u64(seed);
+        let (start, side) = starts.choose(&mut random).unwrap();
+        let mut twins = Twins {
+            with: side.clone(),
+            without: side.clone(),
+            plan: None,
+        };
+        let mut story = Vec::new();
+        let mut has_rolled = false;
+        while story.len() < COMMANDS {
+            // Most sequences begin with their rollout.
+            let command = match !has_rolled && random.random_ratio(3, 4) {
+                true => Command::StartRollout(random_plan(&mut random)),
+                false => random_command(&mut random),
+            };
+            let Some(next) = twins.after(command) else {
+                continue;
+            };
+            has_rolled |= next.plan.is_some();
+            story.push(command);
+            let kind = format!("{command:?}");
+            let kind = kind.split('(').next().unwrap().to_owned();
+            let counts = findings.taken.entry(kind).or_default();
+            counts[0] += 1;
+            counts[1] += usize::from(twins.with.is_at_100());
+            if let Err(why) = checks::check(command, &twins, &next) {
+                let violation = format!("{why}\n  seed {seed}, {start:?}: {story:?}");
+                findings.violations.push(violation);
+                break;
+            }
+            twins = next;
+        }
+    }
+    findings
+}
+
+impl Findings {
+    fn assert_lawful(&self) {
+        println!("{:?}", self.taken);
+        let shown = Vec::from_iter(self.violations.iter().take(12).cloned()).join("\n");
+        let count = self.violations.len();
+        assert!(count == 0, "{count} sequences break a law:\n{shown}");
+    }
+
+    /// A rollout cannot start beside another, so only that command never runs at 100%.
+    fn assert_took_every_command_at_100(&self) {
+        let mut rare = self.taken.iter().filter(|(_, [_, at_100])| *at_100 == 0);
+        assert_eq!(rare.next().map(|(kind, _)| &**kind), Some("StartRollout"));
+        assert_eq!(rare.next(), None);
+        assert_eq!(self.taken.len(), 21);
+    }
+}
+
+#[test]
+fn no_write_beside_a_few_rollouts_breaks_a_law() {
+    search(0..40, None).assert_lawful();
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_write_beside_a_rollout_breaks_a_law() {
+    search(0..400, None).assert_lawful();
+}
+
+#[test]
+#[ignore = "takes minutes; scripts/check editing-laws runs it"]
+fn many_sequences_beside_rollouts_break_no_laws() {
+    let first = std::env::var("PENNON_SEED").map_or(100_000, |seed| seed.parse().unwrap());
+    std::thread::scope(|scope| {
+        for half in [first, first + 10_000] {
+            scope.spawn(move || {
+                let findings = search(half..half + 10_000, None);
+                findings.assert_lawful();
+                findings.assert_took_every_command_at_100();
+            });
+        }
+    });
+}
