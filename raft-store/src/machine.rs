@@ -19,6 +19,7 @@ mod derived;
 mod excerpt;
 mod large;
 mod packed;
+mod policies;
 mod predecessors;
 mod projects;
 mod records;
@@ -297,7 +298,7 @@ impl Machine {
     }
 
     /// The level never falls.
-    fn raise(&mut self, level: u32) {
+    pub(crate) fn raise(&mut self, level: u32) {
         if level <= self.level {
             return;
         }

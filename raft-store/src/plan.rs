@@ -20,7 +20,6 @@ mod bounds;
 mod checks;
 mod combined;
 mod derive;
-mod displacement;
 mod experiments;
 mod forecast;
 mod guards;
@@ -28,6 +27,8 @@ mod interruptions;
 mod kill_switches;
 mod members;
 mod metrics;
+mod next_step;
+mod overlays;
 mod pauses;
 mod pending;
 mod phases;
@@ -65,9 +66,11 @@ use crate::model::values::PendingChange;
 use self::approvals::Approved;
 pub use self::binding::{expected_effect, expected_effects};
 pub use self::derive::compile_one;
-use self::derive::{StateFault, affected, compile_state, object_of};
+use self::derive::{StateFault, affected, compile_checked, object_of};
 pub use self::forecast::{Clash, clashes};
 pub use self::kill_switches::{Lift, Lifted, lifted};
+pub use self::next_step::step_writes;
+pub use self::overlays::{beside, served_with};
 pub use self::phases::keeps_subjects;
 pub use self::projects::check_projects;
 pub use self::reach::unreached;
@@ -76,7 +79,7 @@ pub use self::rule_shares::RuleShare;
 pub use self::scheduled_removals::scheduled_removals;
 pub use self::switches::restore_off_variant;
 pub use self::value_schemas::unchecked_formats;
-pub use self::{approvals::is_kill_switch, displacement::merge_edit, forecast::expected_at};
+pub use self::{approvals::is_kill_switch, forecast::expected_at};
 pub use crate::model::course::ending::release_rule;
 pub use crate::model::origin::Approval;
 pub use crate::model::request::{Operation, Request, RequestedWrite};
@@ -120,6 +123,8 @@ pub struct DraftBatch {
     time_ms: u64,
     /// Whether a change set must fit into one entry.
     is_bounded: bool,
+    /// Whether it is never proposed.
+    is_trial: bool,
 }
 
 impl DraftBatch {
@@ -134,7 +139,16 @@ impl DraftBatch {
             items: 0,
             time_ms: machine.time_ms(),
             is_bounded: true,
+            is_trial: false,
         }
+    }
+
+    /// For a review or an explanation: it may write overlays as a rollout would, also before the cluster can store them.
+    #[must_use]
+    pub fn trial(mut self) -> Self {
+        self.machine.raise(level::FEATURE_LEVEL);
+        self.is_trial = true;
+        self
     }
 
     /// Accepts change sets of any size, to check those that will be sent in parts. Its items must not be proposed.
@@ -227,6 +241,7 @@ impl DraftBatch {
                 return Planned::Later;
             }
             Ok((decided, next)) => {
+                debug_assert!(self.is_trial || decided.has_right_overlays(&next));
                 self.touched.extend(decided.implied().cloned());
                 self.machine = next;
                 self.items += 1;
@@ -384,14 +399,10 @@ impl DraftBatch {
         visibility::update(self, request.onto.is_some(), &mut decided);
         previews::update(self, &mut decided);
         tokens::leave_deleted_environments(&self.machine, &mut decided);
-        if authority.pending.is_none() && request.onto.is_none() {
-            displacement::update(&self.machine, &mut decided);
-        }
+        overlays::update(self, request, authority, &mut decided)?;
         metrics::check(self, &decided)?;
         guards::check(self, &decided, authority, request.onto.is_some())?;
-        if request.onto.is_none() {
-            phases::update(self, &mut decided)?;
-        }
+        phases::update(self, request.onto.is_some(), &mut decided)?;
         webhooks::update(self, &mut decided);
         interruptions::update(self, request, authority, &mut decided)?;
         kill_switches::update(self, request, authority, &mut decided)?;
@@ -552,7 +563,8 @@ impl DraftBatch {
                 .compiled(&environment)
                 .and_then(|here| here.state(&key));
             let limits = decided.limits_of(&environment, &key, limits);
-            let state = compile_state(next, &environment, &key, self.version, &limits)
+            let is_switch = decided.switched.contains(&cause);
+            let state = compile_checked(next, &environment, &key, self.version, &limits, is_switch)
                 .map_err(|fault| self.located(decided, &cause, fault))?;
             if state.is_none() && before.is_none() {
                 continue;
@@ -630,6 +642,8 @@ struct Decided {
     index: BTreeMap<ObjectId, u32>,
     /// Policies that nobody wrote: they are only switched on or off.
     switched: BTreeSet<ObjectId>,
+    /// Policies in which the rule of a rollout gets other conditions.
+    retargeted: BTreeSet<ObjectId>,
     /// The states of segments whose members were edited.
     edited: BTreeMap<ObjectId, CompiledChange>,
     /// Whether an action on a pending change made it.
@@ -653,6 +667,7 @@ impl Decided {
                         | Kind::Pause
                         | Kind::Watermark
                         | Kind::AppliedFile
+                        | Kind::Overlay
                 )
         })
     }

@@ -60,6 +60,10 @@ api_types! {
         dependents?: Vec<String>,
         /// What its default serves. Without a policy, what enabling the flag would serve.
         default: String,
+        /// The running rollout that decides its default.
+        default_rollout?: String,
+        /// If `detailed`, while a rollout runs: its policy with the current step. `rules` describes this one.
+        served_policy?: serde_json::Value,
         /// If `detailed`: the attributes that all its splits hash, unless that is the subject key. A new split needs them too.
         bucket_by?: Vec<String>,
         /// If `detailed`, and its policy was created by a disable: the version of that. A draft treats it as no policy.

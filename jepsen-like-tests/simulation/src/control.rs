@@ -62,6 +62,8 @@ impl Control {
             Control::Pending(Planted::IgnoresReview) => "ignores-review",
             Control::Pending(Planted::SuspendsDisables) => "suspends-disables",
             Control::Pending(Planted::ReopensWindows) => "reopens-windows",
+            Control::Pending(Planted::SkipsBareCheck) => "skips-bare-check",
+            Control::Pending(Planted::ReadsStoredPolicy) => "reads-stored-policy",
         }
     }
 

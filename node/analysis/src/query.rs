@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 
 use pennon_editing::stored;
 use pennon_editing::time::in_words;
-use pennon_evaluator::document::{Document, Policy, Rule};
+use pennon_evaluator::document::{Document, Rule};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::exposures::{Counted, Exposures, Loss, LossCause};
 use pennon_raft_store::machine::Machine;
@@ -281,7 +281,7 @@ pub fn design(
         return recorded.clone();
     }
     let policy = ObjectId::policy(environment.clone(), config.flag.as_str());
-    let mut rules = stored::document::<Policy>(view, &policy).map_or(Vec::new(), |one| one.rules);
+    let mut rules = stored::served_policy(view, &policy).map_or(Vec::new(), |one| one.rules);
     let removed = config.removed_rules.iter();
     rules.extend(removed.filter_map(|one| Rule::from_json(&one.rule.clone().into()).ok()));
     rules.retain(|rule| rule.has_experiment(object.key()));

@@ -7,6 +7,7 @@ use std::fmt::Write;
 
 use pennon_evaluator::{EnvironmentKey, Patch, StateKey, StateKind};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingAction, PendingOp, PendingWrite};
@@ -131,10 +132,14 @@ impl<'a> Basis<'a> {
     ///
     /// Any other change in that moment has the same result as one that comes right after the write.
     pub fn preconditions(&self) -> Vec<RequestedWrite> {
-        let kinds = [Kind::Policy, Kind::Flag, Kind::KillSwitch];
+        let mut kinds = vec![Kind::Policy, Kind::Flag, Kind::KillSwitch];
+        // A leader of the previous release does not know this kind.
+        if self.view.level() >= FEATURE_LEVEL {
+            kinds.push(Kind::Overlay);
+        }
         let objects = self
             .policies()
-            .flat_map(|policy| kinds.map(|kind| policy.sibling(kind)));
+            .flat_map(|policy| kinds.iter().map(|kind| policy.sibling(*kind)));
         let unchanged = |object: ObjectId| {
             let found = self.view.object(&object);
             let expected = found.map_or(Expected::Absent, |found| Expected::At(found.version));
@@ -170,8 +175,9 @@ impl<'a> Basis<'a> {
                 }
                 _ => {
                     let author = &found.updated_by;
+                    let object = stored::shown_as(object);
                     let text = format!("{author} changed the {object} at version {version}");
-                    changes.entry((version, object.clone())).or_insert(text);
+                    changes.entry((version, object)).or_insert(text);
                 }
             }
         }
@@ -222,7 +228,7 @@ fn inputs(view: &Machine, writes: &BTreeMap<ObjectId, PendingWrite>) -> BTreeSet
             match key.kind() {
                 StateKind::Flag => {
                     let policy = ObjectId::policy(environment.clone(), key.key());
-                    let kinds = [Kind::Policy, Kind::Flag, Kind::KillSwitch];
+                    let kinds = [Kind::Policy, Kind::Flag, Kind::KillSwitch, Kind::Overlay];
                     found.extend(kinds.map(|kind| policy.sibling(kind)));
                 }
                 StateKind::Segment => {

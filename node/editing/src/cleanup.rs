@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{CleanupItem, FlagUsage};
-use pennon_evaluator::document::{Flag, Policy};
+use pennon_evaluator::document::Flag;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
 use crate::managed::Owners;
-use crate::stored::document;
+use crate::stored::{document, served_policy};
 
 /// Across environments, the first of these that any one of them reports counts.
 const STATUSES: [&str; 4] = ["used", "unknown", "new", "unused"];
@@ -111,13 +111,13 @@ impl Survey<'_> {
         let mut variants = old.map(|environment| {
             let variant = self.usage_in(environment, key)?.single_variant.as_ref()?;
             let object = ObjectId::policy(environment.clone(), key);
-            let policy: Policy = document(self.view, &object)?;
+            let policy = served_policy(self.view, &object)?;
             let is_settled = self.view.pending_on(&object).next().is_none();
             (is_settled && variant != policy.off(flag)).then_some(variant)
         });
         let first = variants.next()??;
         let mut young = self.young.iter().filter_map(|environment| {
-            document::<Policy>(self.view, &ObjectId::policy(environment.clone(), key))
+            served_policy(self.view, &ObjectId::policy(environment.clone(), key))
         });
         (variants.all(|one| one == Some(first))
             && young.all(|policy| policy.single_variant(flag) == Some(first.as_str())))
@@ -140,10 +140,13 @@ impl Survey<'_> {
         for environment in view.environments() {
             let object = ObjectId::policy(environment.clone(), key);
             found.extend(pending(&object));
-            if let Some(policy) = document::<Policy>(view, &object) {
+            if let Some(policy) = served_policy(view, &object) {
                 let owners = Owners::of(view, &object, &policy.rules).0;
-                let experiments = owners.iter().filter(|owner| !owner.is_rollout());
-                found.extend(experiments.map(|owner| format!("{owner} in {environment}")));
+                found.extend(
+                    owners
+                        .iter()
+                        .map(|owner| format!("{owner} in {environment}")),
+                );
             }
             if let Ok(state) = StateKey::new(StateKind::Flag, key) {
                 let users = view.users_of(environment, &state).filter(is_live);

@@ -76,7 +76,12 @@ impl Earlier {
                 .get(view, &object)
                 .filter(|_| !needed.contains_key(&object))
             {
-                unvisited.extend(used_by(&object, &then.1));
+                if object.kind() == Kind::Policy {
+                    unvisited.push(object.sibling(Kind::Overlay));
+                }
+                if object.kind() != Kind::Overlay {
+                    unvisited.extend(used_by(&object, &then.1));
+                }
                 needed.insert(object, then);
             }
         }

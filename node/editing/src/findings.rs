@@ -74,7 +74,6 @@ fn of_object(stored: &dyn Objects, object: &ObjectId) -> Vec<Finding> {
         object,
         value,
         previous: Some(value),
-        rollout: None,
     });
     let warnings = write.iter().flat_map(|write| write.warnings(stored));
     let findings = warnings.map(

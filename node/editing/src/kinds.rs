@@ -6,7 +6,7 @@
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
     AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
-    KillSwitch, Metric, PauseRecord, PendingChange, Predecessor, Watermark, Webhook,
+    KillSwitch, Metric, Overlay, PauseRecord, PendingChange, Predecessor, Watermark, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -292,6 +292,18 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         exported: false,
         command: "applied-file",
         about: "Show the files that sync and apply have recorded",
+    },
+    KindSpec {
+        kind: Kind::Overlay,
+        plural: "overlays",
+        key_parameter: "flag",
+        schema: "Overlay",
+        generate: Some(SchemaGenerator::subschema_for::<Overlay>),
+        value_len_max: 0,
+        access: Access::Actions,
+        exported: false,
+        command: "overlay",
+        about: "Show what running rollouts serve in place of their policies",
     },
 ];
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pennon_evaluator::document::{Document, Policy, Rule, Serve};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{PendingChange, PendingOp, Ramp};
+use pennon_raft_store::values::{PendingChange, PendingOp};
 
 use crate::present::{title, words};
 use crate::shell::{argument, target_command};
@@ -124,7 +124,7 @@ fn of_targets(flag: &str, before: &Policy, after: &Policy) -> Option<String> {
 fn of_rules(view: &Machine, object: &ObjectId, before: &[Rule], after: &[Rule]) -> Option<String> {
     let at = (0..before.len()).find(|at| after.get(*at) != Some(&before[*at]))?;
     let edited = &before[at];
-    let current = stored::document::<Policy>(view, object)?.rules;
+    let current = stored::policy(view, object)?.rules;
     // The edit that made it lapse may have changed the rule's conditions or what it serves.
     let named = current
         .iter()
@@ -134,12 +134,10 @@ fn of_rules(view: &Machine, object: &ObjectId, before: &[Rule], after: &[Rule]) 
         .or_else(|| {
             (current.len() == before.len() && current[at].serve == edited.serve).then_some(at)
         })?;
-    // The command can run only after a rollout of the rule, which then has its own name again.
-    let own = match Ramp::has_written(&current[position]) {
-        true => edited,
-        false => &current[position],
-    };
-    let name = own.id.clone().unwrap_or((position + 1).to_string());
+    let name = current[position]
+        .id
+        .clone()
+        .unwrap_or((position + 1).to_string());
     let (flag, name) = (object.key(), argument(&name));
     if after[at..] == before[at + 1..] {
         return Some(format!("pennon rule remove {flag} {name}"));

@@ -16,7 +16,7 @@ use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, Ramp, Remove
 use serde_json::Value;
 
 use crate::edits::conditions;
-use crate::managed::{self, Owner};
+use crate::managed;
 use crate::present::words;
 use crate::splits;
 use crate::{lint, rollouts, stored};
@@ -121,7 +121,7 @@ impl<'a> Edit<'a> {
             let when = request.when.clone().unwrap_or_default();
             let when = conditions::read_new(when, &mut self.notes)
                 .map_err(|why| Fault::new("/when", why.to_string()))?;
-            rollouts::release_all(self.view, &self.object, flag, &mut self.policy);
+            rollouts::release_all(self.view, &self.object, &mut self.policy);
             self.insert(when, self.rollout(flag, request, &others)?)?;
             if is_placeholder {
                 self.policy.default = Serve::Variant(request.control.clone());
@@ -380,8 +380,10 @@ impl<'a> Edit<'a> {
 
     /// Removes the experiment's rules, so that its subjects continue with the next rule.
     pub fn stop(&mut self) -> Result<Vec<RemovedRule>, Fault> {
-        if let Some(Owner::Rollout { key, rule_id }) = managed::rollout(self.view, &self.object)
-            && rule_id == self.key
+        if let Some((key, rollout)) = self.view.running_rollout(&self.object)
+            && [false, true]
+                .map(|of_canary| rollout.experiment_name(of_canary))
+                .contains(&self.key.into())
         {
             let message =
                 format!("this experiment is the guard of rollout {key}; cancel that instead");
@@ -397,8 +399,8 @@ impl<'a> Edit<'a> {
             .positions()
             .iter()
             .any(|at| Ramp::has_written(&self.policy.rules[*at]));
-        if is_guard && let Some(flag) = stored::flag_of(self.view, &self.object) {
-            rollouts::release_all(self.view, &self.object, &flag, &mut self.policy);
+        if is_guard {
+            rollouts::release_all(self.view, &self.object, &mut self.policy);
         }
         self.policy
             .rules

@@ -13,7 +13,7 @@ use pennon_raft_store::machine::{Machine, Object};
 use pennon_raft_store::plan::{Operation, RequestedWrite, unchecked_formats};
 use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
 
-use crate::managed::{self, Owner, Owners};
+use crate::managed::{self, Owners};
 use crate::present::words;
 use crate::{served, splits, stored, visibility};
 
@@ -30,8 +30,6 @@ pub struct Write<'a> {
     pub object: &'a ObjectId,
     pub value: &'a str,
     pub previous: Option<&'a str>,
-    /// The rollout that managed the object before the write.
-    pub rollout: Option<Owner>,
 }
 
 impl<'a> Write<'a> {
@@ -41,7 +39,6 @@ impl<'a> Write<'a> {
             object,
             value,
             previous: before.text(object),
-            rollout: managed::rollout(before, object),
         }
     }
 
@@ -148,9 +145,7 @@ impl<'a> Write<'a> {
             .previous
             .and_then(|text| Policy::parse_stored(text).ok());
         let rules = previous.iter().chain([&policy]).flat_map(|one| &one.rules);
-        let owners = Owners::find(self.rollout.clone(), self.object, rules, |id| {
-            scope.0.text(id)
-        });
+        let owners = Owners::find(self.object, rules, |id| scope.0.text(id));
         let mut found = owners.warnings(previous.as_ref(), &policy);
         found.truncate(lint::WARNINGS_MAX);
         found.extend(lint::check_policy(
@@ -220,8 +215,9 @@ pub fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<W
                 .filter(|_| is_archived(&now.value) && !is_archived(previous));
             let policies = environments.map(|key| ObjectId::policy(key.clone(), object.key()));
             let owners = policies.flat_map(|id| {
-                let rules = stored::document::<Policy>(after, &id).map(|policy| policy.rules);
-                Owners::of(after, &id, &rules.unwrap_or_default()).0
+                let rules = stored::policy(after, &id).map(|policy| policy.rules);
+                let experiments = Owners::of(after, &id, &rules.unwrap_or_default()).0;
+                managed::rollout(after, &id).into_iter().chain(experiments)
             });
             owners
                 .map(|owner| {
@@ -245,7 +241,6 @@ fn ended_experiments(after: &Machine, policy: &ObjectId, previous: &str) -> Vec<
     let rules = Policy::parse_stored(previous).map_or(Vec::new(), |policy| policy.rules);
     let owners = Owners::of(after, policy, &rules).0.into_iter();
     owners
-        .filter(|owner| !owner.is_rollout())
         .map(|owner| format!("{owner} was not stopped, and gets no more subjects"))
         .collect()
 }
@@ -253,7 +248,7 @@ fn ended_experiments(after: &Machine, policy: &ObjectId, previous: &str) -> Vec<
 fn orphaned_rule(after: &Machine, experiment: &ObjectId, previous: &str) -> Option<String> {
     let flag = ExperimentConfig::parse(previous).ok()?.flag;
     let id = ObjectId::policy(experiment.environment()?.clone(), flag.as_str());
-    let rules = stored::document::<Policy>(after, &id)?.rules;
+    let rules = stored::served_policy(after, &id)?.rules;
     let position = 1 + rules
         .iter()
         .position(|rule| rule.has_experiment(experiment.key()))?;
@@ -278,7 +273,7 @@ pub fn off_value(objects: &dyn Objects, policy: &ObjectId, is_kill_switch: bool)
 /// Warns if disabling this policy leaves the result to the callers, whose default may be "on".
 pub fn off_is_caller_default(view: &Machine, policy: &ObjectId) -> Option<Warning> {
     let flag: Flag = stored::document(view, &ObjectId::flag(policy.key()))?;
-    let flag = flag.under(stored::document(view, policy).as_ref());
+    let flag = flag.under(stored::policy(view, policy).as_ref());
     // A disable gives a boolean its false variant.
     if flag.value_type == FlagType::Boolean && flag.variants.values().any(|value| *value == false) {
         return None;

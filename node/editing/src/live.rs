@@ -404,7 +404,8 @@ impl PlannedChange<'_> {
             .filter(|_| unavailable.is_none())
             .flat_map(|change| objects_of(environment, &change.key));
         let diffs = objects.filter_map(|object| {
-            let [old, new] = [self.before, self.after].map(|view| stored::value(view, &object));
+            let [old, new] =
+                [self.before, self.after].map(|view| stored::served_value(view, &object));
             (old != new).then(|| {
                 format!(
                     "{object}: {}",
@@ -604,7 +605,7 @@ impl PlannedChange<'_> {
 
 /// The definition of a flag as it applies in an environment, unless it is archived or has no policy there.
 fn served_flag(view: &Machine, environment: &EnvironmentKey, key: &str) -> Option<Flag> {
-    let policy = stored::document(view, &ObjectId::policy(environment.clone(), key))?;
+    let policy = stored::served_policy(view, &ObjectId::policy(environment.clone(), key))?;
     let flag: Flag = stored::document(view, &ObjectId::flag(key))?;
     (!flag.archived).then(|| flag.under(Some(&policy)))
 }

@@ -1,10 +1,10 @@
-//! Rules that belong to a rollout or an experiment, and the warnings for a write that disturbs one. Pure.
+//! Rules that belong to an experiment, and the warnings for a write that disturbs one. Pure.
 
 use std::fmt;
 
+use pennon_evaluator::Code;
 use pennon_evaluator::document::{Policy, Rule};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, HOST};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, Ramp};
@@ -12,8 +12,8 @@ use pennon_raft_store::values::{ExperimentConfig, Ramp};
 /// What manages a rule.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Owner {
-    /// An open pending change that has taken a step. It also manages the default.
-    Rollout { key: String, rule_id: String },
+    /// An open pending change that has taken a step. Its step is in an overlay, so it owns no stored rule.
+    Rollout { key: String },
     /// An experiment that was started and not stopped.
     Experiment { key: String },
 }
@@ -21,7 +21,7 @@ pub enum Owner {
 impl Owner {
     pub(crate) fn owns(&self, rule: &Rule) -> bool {
         match self {
-            Self::Rollout { rule_id, .. } => rule.id.as_ref() == Some(rule_id),
+            Self::Rollout { .. } => false,
             Self::Experiment { key } => rule.has_experiment(key),
         }
     }
@@ -34,24 +34,21 @@ impl Owner {
 impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Rollout { key, .. } => write!(f, "rollout {key}"),
+            Self::Rollout { key } => write!(f, "rollout {key}"),
             Self::Experiment { key } => write!(f, "experiment {key}"),
         }
     }
 }
 
-/// The owners of a policy's rules.
+/// The experiments that own rules of a policy.
 #[derive(Clone, Debug, Default)]
 pub struct Owners(pub Vec<Owner>);
 
 /// The rollout that manages a policy.
 pub fn rollout(view: &Machine, policy: &ObjectId) -> Option<Owner> {
-    let mut open = view.pending_on(policy);
-    let (key, change) = open.find(|(_, change)| change.started_rollout().is_some())?;
-    Some(Owner::Rollout {
-        key: key.to_string(),
-        rule_id: change.rule_name(),
-    })
+    let (key, _) = view.running_rollout(policy)?;
+    let key = key.to_string();
+    Some(Owner::Rollout { key })
 }
 
 /// Whether an experiment holds the subjects of a running rollout's guards.
@@ -69,12 +66,11 @@ impl Owners {
     /// The owners of these rules of the policy `object`.
     pub fn of(view: &Machine, object: &ObjectId, rules: &[Rule]) -> Self {
         let text = |id: &ObjectId| Some(&*view.object(id)?.value);
-        Self::find(rollout(view, object), object, rules, text)
+        Self::find(object, rules, text)
     }
 
     /// As [`Owners::of`], in any configuration. `text` reads its objects.
     pub fn find<'a, 'r>(
-        rollout: Option<Owner>,
         object: &ObjectId,
         rules: impl IntoIterator<Item = &'r Rule>,
         text: impl Fn(&ObjectId) -> Option<&'a str>,
@@ -88,7 +84,7 @@ impl Owners {
             is_running.then(|| Owner::Experiment { key: key.into() })
         };
         // A guard's experiment belongs to its rollout.
-        let mut owners = Self(Vec::from_iter(rollout));
+        let mut owners = Self::default();
         for rule in rules {
             if owners.of_rule(rule).is_none() && !Ramp::has_written(rule) {
                 owners.0.extend(running(rule));
@@ -99,10 +95,6 @@ impl Owners {
 
     pub(crate) fn of_rule(&self, rule: &Rule) -> Option<&Owner> {
         self.0.iter().find(|owner| owner.owns(rule))
-    }
-
-    pub fn rollout(&self) -> Option<&Owner> {
-        self.0.iter().find(|owner| owner.is_rollout())
     }
 
     /// What writing `after` over `before` does to managed rules.
@@ -130,34 +122,17 @@ pub(crate) fn altered(owner: &Owner, before: &Policy, after: &Policy) -> Option<
         let owned = policy.rules.iter().filter(|rule| owner.owns(rule));
         Vec::from_iter(owned)
     });
-    // A rollout within one audience does not depend on the default.
-    let is_of_default = |rule: &&Rule| {
-        rule.when
-            .iter()
-            .all(|clause| clause.attribute.as_deref() == Some(HOST))
-    };
-    let moves_default =
-        owner.is_rollout() && old.iter().all(is_of_default) && before.default != after.default;
-    if old.is_empty() || old == new && !moves_default {
+    if old.is_empty() || old == new {
         return None;
     }
     if let ([was], [now]) = (&old[..], &new[..])
-        && !owner.is_rollout()
         && pennon_raft_store::plan::keeps_subjects(was, now)
     {
         return None;
     }
-    let message = match (owner.is_rollout(), new.is_empty()) {
-        (true, true) => format!("this removes the rule of {owner}, so the rollout cannot continue"),
-        (true, false) if old == new => format!(
-            "this changes the default of {owner}, so the rollout cannot continue, and its rule is removed"
-        ),
-        (true, false) => format!(
-            "this changes the rule of {owner}, so the rollout cannot continue; \
-             its rule stays in the policy, and no guard will roll it back"
-        ),
-        (false, true) => format!("this removes the rule of {owner}, which ends its enrollment"),
-        (false, false) => format!(
+    let message = match new.is_empty() {
+        true => format!("this removes the rule of {owner}, which ends its enrollment"),
+        false => format!(
             "this changes the rule of {owner}; if that reassigns subjects, its results start over"
         ),
     };
@@ -184,9 +159,8 @@ fn reordered(owner: &Owner, old: &[Rule], new: &[Rule]) -> Vec<Warning> {
             );
             return Some(Code::AfterManagedRule.warning(message));
         }
-        let consequence = match owner.is_rollout() {
-            _ if rule.matches_everyone() => "it matches all subjects, so none gets there",
-            true => "the subjects that it matches leave the rollout, and a rollback spares them",
+        let consequence = match rule.matches_everyone() {
+            true => "it matches all subjects, so none gets there",
             false => "the subjects that it matches leave the experiment",
         };
         let message = format!("rule {position} comes before the rule of {owner}: {consequence}");

@@ -56,7 +56,8 @@ pub(crate) fn was(
         history(object, version).map(|found| found.filter(|change| change.version == version))
     };
     // Release 0.5.0 wrote a placeholder when it cancelled a rollout that began with none or with one.
-    let mut ended = rollouts::of(view, object).filter(|one| !one.generation().grows_in_place());
+    let mut ended = rollouts::of(view, object)
+        .filter(|one| !one.generation().grows_in_place() && one.overlaid_since.is_none());
     if let Some(rollout) = ended.find(|one| one.ended() == Some(version.get())) {
         let Ok(before) = Policy::from_json(&rollout.writes[0].before) else {
             return Ok(true);

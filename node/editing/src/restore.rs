@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::backup::differences;
+use pennon_evaluator::{Code, Version};
+use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Lifted, Operation, RequestedWrite, lifted};
-use pennon_raft_store::values::{AppliedFile, ExperimentConfig, PendingChange, Ramp, StoredValue};
+use pennon_raft_store::values::{AppliedFile, ExperimentConfig, Ramp, StoredValue};
 
 use crate::edits::import::named_variants;
 use crate::lint::Objects;
 use crate::present::status;
 use crate::retentions::{self, EventLimits};
 use crate::stored::{self, flag_of, used_by};
-use crate::{rollouts, visibility};
+use crate::{managed, rollouts, visibility};
 
 /// The values that a restore is to leave.
 pub type Wanted = BTreeMap<ObjectId, Arc<str>>;
@@ -25,19 +25,69 @@ pub type Wanted = BTreeMap<ObjectId, Arc<str>>;
 /// The last value of a deleted object, if the history has it.
 pub type DeletedValue<'a> = &'a dyn Fn(&ObjectId) -> Option<serde_json::Value>;
 
-/// Changes `wanted` so that the restore turns on, deletes and shows nothing as a side effect, and says what it changed.
+/// What a restore does beside writing the values that it wants.
+pub struct Adapted {
+    /// What it leaves as it is, and why.
+    pub notes: Vec<Warning>,
+    /// The deletions of overlays, which cancel their rollouts.
+    pub cancellations: Vec<Difference>,
+}
+
+/// Changes `wanted` so that the restore turns on, deletes and shows nothing as a side effect.
+///
+/// A backup of this cluster has its `backup_version`.
 pub fn adapt(
     view: &Machine,
     wanted: &mut Wanted,
-    is_forced: bool,
+    backup_version: Option<Version>,
     defaults: EventLimits,
     deleted: DeletedValue<'_>,
-) -> Vec<Warning> {
-    let mut notes = keep_environments(view, wanted);
+) -> Adapted {
+    let (cancellations, mut notes) = cancel_rollouts(view, wanted, backup_version);
+    notes.extend(keep_environments(view, wanted));
     notes.extend(keep_retentions(view, wanted, defaults));
-    notes.extend(keep_policies(view, wanted, is_forced));
+    keep_guards(view, wanted, &cancellations);
+    notes.extend(keep_policies(view, wanted, backup_version));
     notes.extend(keep_hidden(view, wanted, deleted));
-    notes
+    Adapted {
+        notes,
+        cancellations,
+    }
+}
+
+/// Cancels the rollouts that began after the backup. Their policies may be equal, so they would otherwise go on.
+fn cancel_rollouts(
+    view: &Machine,
+    wanted: &Wanted,
+    backup_version: Option<Version>,
+) -> (Vec<Difference>, Vec<Warning>) {
+    let (mut cancellations, mut notes) = (Vec::new(), Vec::new());
+    let Some(backup_version) = backup_version else {
+        return (cancellations, notes);
+    };
+    for environment in view.environments() {
+        if !wanted.contains_key(&ObjectId::environment_object(environment.shared())) {
+            continue;
+        }
+        for (overlay, found) in view.objects(Kind::Overlay, Some(environment), None) {
+            let policy = overlay.sibling(Kind::Policy);
+            if let Some((key, rollout)) = view.running_rollout(&policy)
+                && rollout.started() > Some(backup_version.get())
+            {
+                let message = format!(
+                    "this cancels {key} ({}), which began after the backup",
+                    rollout.summary()
+                );
+                notes.push(Code::Rollout.warning(message));
+                cancellations.push(Difference {
+                    object: overlay.clone(),
+                    now: Some((found.version, found.value.clone())),
+                    then: None,
+                });
+            }
+        }
+    }
+    (cancellations, notes)
 }
 
 /// Keeps the environments that the backup lacks, because their events would go with them.
@@ -127,37 +177,28 @@ fn keep_hidden(view: &Machine, wanted: &mut Wanted, deleted: DeletedValue<'_>) -
     notes
 }
 
-/// Leaves the flags under a kill switch off. Skips those whose guarded rollout has moved on and is still running, and
-/// gives other policies no earlier step of a rollout (E3), unless `is_forced`.
-fn keep_policies(view: &Machine, wanted: &mut Wanted, is_forced: bool) -> Vec<Warning> {
+/// Leaves the flags under a kill switch off, and gives no policy a step of a rollout (E3).
+fn keep_policies(
+    view: &Machine,
+    wanted: &mut Wanted,
+    backup_version: Option<Version>,
+) -> Vec<Warning> {
     let mut skipped = BTreeMap::new();
     let mut returned = BTreeMap::new();
-    let stopped = if is_forced {
-        Vec::new()
-    } else {
-        without_rollouts(view, wanted)
-    };
-    for (policy, rollout, text, status) in stopped {
-        let key = format!(
-            "{}-{}",
-            policy.environment().map_or("", |key| key.as_str()),
-            rollout.created()
-        );
-        keep_guards(view, wanted, &policy, &rollout);
-        if rollout.state.is_open() && rollout.started_rollout().is_some_and(Ramp::is_guarded) {
-            let message = format!(
-                "skipped the {policy}: it would get a rule of rollout {key} that no guard watches; \
-                 force the restore to accept that"
-            );
-            skipped.insert(policy, Code::Rollout.warning(message));
+    for (policy, text) in wanted.iter_mut() {
+        if policy.kind() != Kind::Policy || view.text(policy) == Some(text) {
             continue;
         }
-        let message = format!(
-            "the {policy} is restored without rollout {key}, which has moved on or ended. \
-             Its status becomes: {status}"
-        );
-        wanted.insert(policy.clone(), text);
-        returned.insert(policy, Code::Rollout.warning(message));
+        if let Some(owner) = managed::rollout(view, policy).filter(|_| view.has_step_in(policy)) {
+            let message = format!(
+                "skipped the {policy}: it cannot be edited beside {owner} until the upgrade has \
+                 finished; cancel the rollout, and restore again"
+            );
+            skipped.insert(policy.clone(), Code::Rollout.warning(message));
+        } else if let Some((without, note)) = without_rollout(view, policy, text, backup_version) {
+            *text = without;
+            returned.insert(policy.clone(), note);
+        }
     }
     let mut left_off = BTreeMap::new();
     for one in lifts(view, wanted) {
@@ -252,45 +293,60 @@ pub fn applied_files(
     writes.collect()
 }
 
-/// The policies that would get back the rule of a rollout, each with that rollout, and its text and status without it.
-fn without_rollouts(
+/// The text of a policy without a step, and without the launch of a rollout that was taken back. `None` if it has neither.
+fn without_rollout(
     view: &Machine,
-    wanted: &Wanted,
-) -> Vec<(ObjectId, PendingChange, Arc<str>, String)> {
-    let policies = wanted
-        .iter()
-        .filter(|(object, text)| object.kind() == Kind::Policy && text.contains("rollout-"));
-    let found = policies.filter_map(|(object, text)| {
-        // The planner reports a value that cannot be read.
-        let written = serde_json::from_str(text).ok()?;
-        let mut policy = Policy::from_json(&written).ok()?;
-        let rollout = rollouts::in_earlier(view, object, &policy, None)?;
-        let flag = flag_of(view, object)
-            .or_else(|| Flag::parse(wanted.get(&object.sibling(Kind::Flag))?).ok())?;
-        rollout.return_split(&mut policy, &flag, false);
-        Some((
-            object.clone(),
-            rollout,
-            policy.to_json_like(&written).to_string().into(),
-            status::of_policy(view, object, &flag, &policy).text,
-        ))
-    });
-    found.collect()
+    object: &ObjectId,
+    text: &str,
+    backup_version: Option<Version>,
+) -> Option<(Arc<str>, Warning)> {
+    view.rollouts_of(object).next()?;
+    // The planner reports a value that cannot be read.
+    let written = serde_json::from_str(text).ok()?;
+    let backed_up = Policy::from_json(&written).ok()?;
+    let flag = flag_of(view, object)?;
+    let mut policy = backed_up.clone();
+    let rollout = rollouts::take_step_out(view, object, &flag, &mut policy, None)
+        .or_else(|| rollouts::at(view, object, backup_version?))?;
+    if rollouts::is_taken_back(&rollout) {
+        rollout.end_launch(&mut policy, &flag);
+    }
+    if policy == backed_up {
+        return None;
+    }
+    let message = format!(
+        "the {object} is restored without rollout {}-{}, which has moved on or ended. \
+         Its status becomes: {}",
+        object.environment()?,
+        rollout.created(),
+        status::of_policy(view, object, &flag, &policy).text
+    );
+    let text = policy.to_json_like(&written).to_string();
+    Some((text.into(), Code::Rollout.warning(message)))
 }
 
-/// In the backup, the experiments of its guards are still running.
-fn keep_guards(view: &Machine, wanted: &mut Wanted, policy: &ObjectId, rollout: &PendingChange) {
-    let Some(environment) = policy.environment() else {
-        return;
-    };
-    for of_canary in [false, true] {
-        let guard = ObjectId::experiment(environment.clone(), rollout.experiment_name(of_canary));
-        if wanted.remove(&guard).is_some()
-            && let Some(found) = view.object(&guard)
-        {
-            wanted.insert(guard, found.value.clone());
+/// The experiments of guards follow their rollouts. So those that go on keep theirs, and none runs again as in the backup.
+fn keep_guards(view: &Machine, wanted: &mut Wanted, cancellations: &[Difference]) {
+    let mut kept = Vec::new();
+    for environment in view.environments() {
+        for (object, found) in view.objects(Kind::Experiment, Some(environment), None) {
+            if !Ramp::is_guard_name(object.key()) {
+                continue;
+            }
+            let Ok(config) = ExperimentConfig::parse(&found.value) else {
+                continue;
+            };
+            let policy = ObjectId::policy(environment.clone(), config.flag.as_str());
+            let overlay = policy.sibling(Kind::Overlay);
+            let goes_on = managed::is_of_rollout(view, object, &config)
+                && wanted.contains_key(&policy)
+                && cancellations.iter().all(|one| one.object != overlay);
+            if goes_on || wanted.contains_key(object) {
+                kept.push(object.clone());
+            }
         }
     }
+    keep(view, wanted, kept);
 }
 
 /// Keeps a policy and its experiments, and its definition if that would serve differently.

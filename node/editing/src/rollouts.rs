@@ -1,14 +1,83 @@
-//! Finds the record of the rollout in a policy, for the undos, restores and copies that must take it out (E3). Pure.
+//! The running rollout of a policy as its edits meet it, and what earlier rollouts have left in earlier values (E3). Pure.
 
 use pennon_evaluator::Version;
 use pennon_evaluator::document::{Flag, Policy, Rule};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::release_rule;
-use pennon_raft_store::values::{PendingChange, PendingState, Ramp, StoredValue};
+use pennon_raft_store::values::{Beside, Overlay, PendingChange, PendingState, Ramp, StoredValue};
 
+use crate::edits::EditError;
 use crate::lint::Objects;
+use crate::managed::Owner;
 use crate::stored;
+
+/// A rollout that has taken a step. The planner lets any write make it lapse, so edits that mean something else refuse that.
+#[derive(Clone, Debug)]
+pub struct Running {
+    pub(crate) key: String,
+    /// The version of its first step.
+    pub(crate) started: u64,
+    /// The id of the rule that it adds, unless it follows one.
+    rule_id: String,
+    overlay: Overlay,
+    stored: Policy,
+}
+
+impl Running {
+    pub(crate) fn of(view: &Machine, policy: &ObjectId) -> Option<Self> {
+        let (key, change) = view.running_rollout(policy)?;
+        Some(Self {
+            key: key.to_string(),
+            started: change.started()?,
+            rule_id: change.rule_name(),
+            overlay: view.overlay(policy)?,
+            stored: stored::policy(view, policy)?,
+        })
+    }
+
+    pub(crate) fn owner(&self) -> Owner {
+        let key = self.key.clone();
+        Owner::Rollout { key }
+    }
+
+    /// The refusal to edit a part that it decides.
+    pub(crate) fn manages(&self, part: impl Into<String>) -> EditError {
+        EditError::Managed {
+            part: part.into(),
+            owner: self.owner(),
+        }
+    }
+
+    pub(crate) fn has_default(&self) -> bool {
+        self.overlay.default.is_some()
+    }
+
+    /// Whether a rule of the served policy serves its step.
+    pub(crate) fn serves_in(&self, index: usize, rule: &Rule) -> bool {
+        self.overlay.index() == Some(index) || rule.id.as_ref() == Some(&self.rule_id)
+    }
+
+    /// Whether this is the id or the position of the rule that it adds after these.
+    pub(crate) fn adds(&self, name: &str, rules: &[Rule]) -> bool {
+        let is_named = name == self.rule_id || name.parse() == Ok(rules.len() + 1);
+        is_named && self.overlay.rule.is_some()
+    }
+
+    /// Refuses to change what a rule of an edited policy serves, if the rollout follows that rule.
+    pub(crate) fn check_rule(&self, edited: &Policy, index: usize) -> Result<(), EditError> {
+        let overlay = self.overlay.beside(&self.stored, edited).overlay();
+        match overlay.and_then(|overlay| overlay.index()) == Some(index) {
+            true => Err(self.manages(format!("what rule {} serves", index + 1))),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether writing this policy, or deleting it, would make the rollout lapse.
+    pub(crate) fn lapses_with(&self, written: Option<&Policy>) -> bool {
+        written.is_none_or(|policy| self.overlay.beside(&self.stored, policy) == Beside::Lapses)
+    }
+}
 
 /// The retained rollouts of a policy that have started.
 pub(crate) fn of<'a>(
@@ -20,55 +89,73 @@ pub(crate) fn of<'a>(
         .filter_map(|(_, key)| PendingChange::parse(view.text(&ObjectId::pending(key))?).ok())
 }
 
-/// The rollout that wrote a rule.
-pub(crate) fn of_rule(view: &Machine, policy: &ObjectId, rule: &Rule) -> Option<PendingChange> {
+/// The rollout that was running at a version.
+pub(crate) fn at(view: &Machine, policy: &ObjectId, version: Version) -> Option<PendingChange> {
+    let version = version.get();
+    of(view, policy).find(|rollout| {
+        let has_started = rollout.started().is_some_and(|started| started <= version);
+        has_started && rollout.ended().is_none_or(|ended| ended > version)
+    })
+}
+
+/// Whether a rollout has ended, and not at its percentage.
+pub(crate) fn is_taken_back(rollout: &PendingChange) -> bool {
+    !rollout.state.is_open() && rollout.state != PendingState::Applied
+}
+
+/// The rollout that a rule is named after.
+fn of_rule(view: &Machine, policy: &ObjectId, rule: &Rule) -> Option<PendingChange> {
     if !Ramp::has_written(rule) {
         return None;
     }
     of(view, policy).find(|rollout| rule.id == Some(rollout.rule_name()))
 }
 
-/// The rollout in an earlier value of a policy, unless its rule is still served. At 100% it has no rule, so only the
-/// version of the value shows it.
-pub(crate) fn in_earlier(
+/// Takes a step out of a value that release 0.7.0 or an earlier one wrote, and returns its rollout.
+///
+/// At 100% a step had no rule, so only the version that wrote the value shows it.
+pub(crate) fn take_step_out(
     view: &Machine,
     object: &ObjectId,
-    earlier: &Policy,
-    version: Option<Version>,
+    flag: &Flag,
+    earlier: &mut Policy,
+    written_at: Option<Version>,
 ) -> Option<PendingChange> {
-    if let Some(rule) = earlier.rules.iter().rfind(|rule| Ramp::has_written(rule)) {
-        let current = stored::document::<Policy>(view, object);
-        if !current.is_some_and(|current| current.rules.contains(rule)) {
-            return of_rule(view, object, rule);
-        }
+    if let Some(version) = written_at
+        && let Some(rollout) = at(view, object, version)
+        && rollout
+            .overlaid_since
+            .is_none_or(|since| version.get() < since)
+    {
+        rollout.take_step_out(earlier, flag);
+        return Some(rollout);
     }
-    let version = version?.get();
-    of(view, object).find(|rollout| {
-        let has_rule = earlier
-            .rules
-            .iter()
-            .any(|rule| rule.id == Some(rollout.rule_name()));
-        !has_rule
-            && rollout.started().is_some_and(|started| started <= version)
-            && rollout.ended() > Some(version)
-    })
+    let rule = earlier.rules.iter().rfind(|rule| Ramp::has_written(rule))?;
+    if stored::policy(view, object).is_some_and(|current| current.rules.contains(rule)) {
+        return None;
+    }
+    let rollout = of_rule(view, object, rule)?;
+    // Early releases left the rule of a rollout that was kept, and from then on its percentage was somebody's choice.
+    let is_after_end = written_at.is_some_and(|version| Some(version.get()) >= rollout.ended());
+    match rollout.state == PendingState::Applied && is_after_end {
+        true => rollout.release_step(earlier),
+        false => rollout.take_step_out(earlier, flag),
+    }
+    Some(rollout)
 }
 
-/// Makes plain splits of the rules that rollouts have left in a policy, as those of earlier releases did. No subject moves.
-pub(crate) fn release_all(view: &Machine, object: &ObjectId, flag: &Flag, policy: &mut Policy) {
+/// Makes plain splits of the rules that the rollouts of earlier releases have left in a policy. No subject moves.
+pub(crate) fn release_all(view: &Machine, object: &ObjectId, policy: &mut Policy) {
     for at in (0..policy.rules.len()).rev() {
         match of_rule(view, object, &policy.rules[at]) {
-            Some(mut rollout) => {
-                rollout.state = PendingState::Applied;
-                rollout.return_split(policy, flag, true);
-            }
+            Some(rollout) => rollout.release_step(policy),
             None if Ramp::has_written(&policy.rules[at]) => release_rule(policy, at, None),
             None => {}
         }
     }
 }
 
-/// Whether a rollout wrote this split of all subjects. Outside a running rollout, it stands in for the default.
+/// Whether an ended rollout has left this split of all subjects. It stands in for the default.
 pub(crate) fn is_general(rule: &Rule) -> bool {
     Ramp::has_written(rule) && rule.when.is_empty() && rule.serve.rollout().is_some()
 }

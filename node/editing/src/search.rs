@@ -72,7 +72,7 @@ fn mentions(view: &Machine, object: &ObjectId, text: &str) -> Vec<String> {
     };
     let mut found = Vec::new();
     if object.kind() == Kind::Policy {
-        let Some(policy) = document(view, object) else {
+        let Some(policy) = stored::served_policy(view, object) else {
             return found;
         };
         let policy = words::labelled(stored::flag_of(view, object).as_ref(), policy);
@@ -118,7 +118,7 @@ fn differs(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> bool {
 fn as_promoted(view: &Machine, source: &ObjectId, target: &ObjectId) -> Value {
     let written = stored::value(view, source);
     if let Some(flag) = &stored::flag_of(view, source)
-        && let Some(old) = document(view, target)
+        && let Some(old) = stored::policy(view, target)
         && let Ok(mut policy) = Policy::from_json(&written)
     {
         Layout {

@@ -49,7 +49,7 @@ pub(crate) fn for_new(policy: &Policy, asked: Option<&str>) -> Vec<String> {
 
 /// Gives a new rollout the attribute that its flag splits by, unless it names one.
 pub fn complete_rollout(view: &Machine, policy: &ObjectId, ramp: &mut Ramp) {
-    let shared = stored::document(view, policy).and_then(|policy| shared_attribute(&policy));
+    let shared = stored::policy(view, policy).and_then(|policy| shared_attribute(&policy));
     if ramp.bucket_by.is_none() {
         ramp.bucket_by = shared.and_then(|names| names.into_iter().next());
     }

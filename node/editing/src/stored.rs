@@ -17,9 +17,55 @@ pub fn value(view: &Machine, object: &ObjectId) -> Value {
         .unwrap_or_default()
 }
 
-/// A flag, policy or segment, if it exists.
-pub fn document<D: Document>(view: &Machine, object: &ObjectId) -> Option<D> {
+/// A document that is served as it is stored. The reader of a policy must choose between [`policy`] and [`served_policy`].
+pub trait ServedAsStored: Document {}
+
+impl ServedAsStored for Flag {}
+
+impl ServedAsStored for Segment {}
+
+/// A flag or a segment, if it exists.
+pub fn document<D: ServedAsStored>(view: &Machine, object: &ObjectId) -> Option<D> {
     D::parse(&view.object(object)?.value).ok()
+}
+
+/// A policy as people wrote it, for whatever edits, merges or copies it.
+pub fn policy(view: &Machine, object: &ObjectId) -> Option<Policy> {
+    Policy::parse(&view.stored_policy(object)?).ok()
+}
+
+/// A policy with the step of its rollout, for whatever says what subjects get.
+pub fn served_policy(view: &Machine, object: &ObjectId) -> Option<Policy> {
+    Policy::parse(&view.served_policy(object)?).ok()
+}
+
+/// As [`value`], but a policy has the step of its rollout.
+pub fn served_value(view: &Machine, object: &ObjectId) -> Value {
+    if object.kind() != Kind::Policy {
+        return value(view, object);
+    }
+    let text = view.served_policy(object);
+    let parsed = text.and_then(|text| serde_json::from_str(&text).ok());
+    parsed.unwrap_or_default()
+}
+
+/// When a policy or one of its rollouts last changed, in Unix milliseconds.
+pub fn served_since_ms(view: &Machine, policy: &ObjectId) -> Option<u64> {
+    let mut since_ms = view.object(policy)?.updated_ms;
+    for (_, key) in view.rollouts_of(policy) {
+        if let Some(rollout) = view.object(&ObjectId::pending(key)) {
+            since_ms = since_ms.max(rollout.updated_ms);
+        }
+    }
+    Some(since_ms)
+}
+
+/// The object under whose name people see a change of this one. A step shows as a change of its policy.
+pub fn shown_as(object: &ObjectId) -> ObjectId {
+    match object.kind() {
+        Kind::Overlay => object.sibling(Kind::Policy),
+        _ => object.clone(),
+    }
 }
 
 /// The flag of an object that is a policy.
@@ -33,7 +79,7 @@ pub(crate) fn leave_off(view: &Machine, object: &ObjectId, new: &mut Value) -> O
     let record = view.lasting_kill_switch(object)?;
     let mut policy = Policy::from_json(new).ok()?;
     // A deleted policy has no off variant to keep.
-    let current = document(view, object).unwrap_or_else(|| policy.clone());
+    let current = self::policy(view, object).unwrap_or_else(|| policy.clone());
     if !policy.enabled && policy.off_variant == current.off_variant {
         return None;
     }
@@ -114,8 +160,8 @@ pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<Stri
     found
 }
 
-/// The objects that decide what a flag serves in an environment now: its policy, definition and kill switch, its
-/// segments, and the same of its prerequisites.
+/// The objects that decide what a flag serves in an environment now: its policy, definition, kill switch and
+/// overlay, its segments, and the same of its prerequisites.
 pub fn inputs(view: &Machine, environment: &EnvironmentKey, flag: &str) -> BTreeSet<ObjectId> {
     let mut found = BTreeSet::new();
     let mut queue = vec![ObjectId::policy(environment.clone(), flag)];
@@ -123,10 +169,11 @@ pub fn inputs(view: &Machine, environment: &EnvironmentKey, flag: &str) -> BTree
         if !found.insert(policy.clone()) {
             continue;
         }
-        found.extend([Kind::Flag, Kind::KillSwitch].map(|kind| policy.sibling(kind)));
+        found
+            .extend([Kind::Flag, Kind::KillSwitch, Kind::Overlay].map(|kind| policy.sibling(kind)));
         let segments = segments_below(view, &policy).into_iter();
         found.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
-        let needed = document::<Policy>(view, &policy).into_iter();
+        let needed = self::policy(view, &policy).into_iter();
         let needed = needed.flat_map(|one| one.prerequisites);
         queue.extend(needed.map(|one| ObjectId::policy(environment.clone(), one.flag.as_str())));
     }
@@ -144,7 +191,7 @@ pub(crate) fn variant_flag_key(flag: &str) -> String {
 pub(crate) fn variant_policy(view: &Machine, policy: &ObjectId) -> Option<ObjectId> {
     let key = variant_flag_key(policy.key());
     let object = ObjectId::policy(policy.environment()?.clone(), key.as_str());
-    let prerequisites = document::<Policy>(view, &object)?.prerequisites;
+    let prerequisites = self::policy(view, &object)?.prerequisites;
     let project = view.project_of(&object);
     if project.is_some() && project != view.project_of(policy) {
         return None;

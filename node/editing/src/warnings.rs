@@ -12,11 +12,11 @@ use pennon_evaluator::{Code, EnvironmentKey, FlagKey, MemberAction, SegmentKey, 
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Lift, Lifted, Operation, RequestedWrite, lifted};
-use pennon_raft_store::values::{ExperimentConfig, KillSwitch, PendingAction, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, KillSwitch, PendingAction, Ramp, StoredValue};
 
 use crate::caller::Caller;
 use crate::lint::{self, Objects};
-use crate::{bookkeeping, hidden, managed, projects, served, stored};
+use crate::{bookkeeping, hidden, projects, served, stored};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -315,10 +315,6 @@ impl ChangeSet<'_> {
                     let mut write = lint::Write::over(before, object, text);
                     let replaced = outcome.and_then(|outcome| outcome.replaced.get(object));
                     write.previous = replaced.map(|text| &**text).or(write.previous);
-                    // A node that lagged has only now learned of the rollout.
-                    write.rollout = write
-                        .rollout
-                        .or_else(|| managed::rollout(objects.view, object));
                     let of_values = self.edited_values(&write).into_iter().flatten();
                     let own = write.warnings(&objects).into_iter().chain(of_values);
                     found.extend(own.map(|warning| self.named(index, warning)));
@@ -347,7 +343,7 @@ impl ChangeSet<'_> {
             let policy = ObjectId::policy(environment.clone(), key);
             Some((
                 environment.as_str(),
-                stored::document(self.before, &policy)?,
+                stored::served_policy(self.before, &policy)?,
             ))
         });
         let served = values::served(key, &old, &new, &Vec::from_iter(policies));
@@ -407,6 +403,8 @@ impl ChangeSet<'_> {
         };
         let experiments = implied.iter().filter(|object| caller.may_see(object));
         let experiments = experiments.filter(|object| object.kind() == Kind::Experiment);
+        // The comparison of a guard follows its rollout, which has its own warnings.
+        let experiments = experiments.filter(|object| !Ramp::is_guard_name(object.key()));
         found.extend(experiments.filter_map(|object| of_phases(before, after, object)));
         let breaking = writes
             .iter()

@@ -8,3 +8,4 @@ pub(crate) mod events;
 pub mod origin;
 pub mod pending;
 pub mod replay;
+mod steps;

@@ -33,11 +33,6 @@ impl Generation {
     pub(crate) fn keeps_attribute(self) -> bool {
         self == Self::Current
     }
-
-    /// Whether a rule that the rollout has borrowed stays managed at 100%, until the rollout ends.
-    pub(crate) fn names_last_step(self) -> bool {
-        self == Self::Current
-    }
 }
 
 /// Whether an approval without an approver's record is an override. Release 0.2.0 recorded this only in the timeline.

@@ -1,15 +1,15 @@
-//! The policy at each step of a rollout. Pure.
+//! The overlay of each step of a rollout. Pure.
 //!
-//! A rollout owns one rule and, unless that rule has clauses, the default. The rule is new, or replaces the split that the
-//! rollout continues. Individual targets and other rules stay editable.
+//! A rollout follows one rule of the policy, or adds a last one. Unless it follows a rule with conditions, it also replaces the
+//! default.
 
 pub(crate) mod ending;
 
-use pennon_evaluator::document::{Clause, Flag, Policy, Rollout, Rule, Serve};
+use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rollout, Rule, Serve};
 use pennon_evaluator::ranges::{Ranges, gcd, rebalanced};
 use pennon_evaluator::{Experiment, Fault, HOST, Layer, Op, SUBJECT_KEY, WEIGHT_SUM_MAX};
 
-use super::values::{Ramp, require};
+use super::values::{FollowedRule, Overlay, Ramp, require};
 use crate::legacy::pending::Generation;
 
 /// Percentages are exact to two decimals.
@@ -23,6 +23,8 @@ pub(crate) struct Course<'a> {
     pub(crate) before: Option<Policy>,
     pub(crate) generation: Generation,
     pub(crate) has_own_salt: bool,
+    /// A split that was scheduled for the policy before the rollout.
+    pub(crate) scheduled_split: Option<Serve>,
     /// The hosts that get the variant during the canary step.
     pub(crate) hosts: &'a [String],
     /// With it, half of their subjects do.
@@ -116,9 +118,8 @@ pub(crate) fn position(policy: &Policy, name: &str) -> Option<usize> {
 
 /// Whether it splits subjects outside any experiment but that of an earlier rollout.
 fn is_split(rule: &Rule) -> bool {
-    let is_guard = |one: &Experiment| {
-        Ramp::is_name(one.key.as_str().trim_end_matches(ending::KEPT)) && one.holdout.is_none()
-    };
+    let is_guard =
+        |one: &Experiment| Ramp::is_guard_name(one.key.as_str()) && one.holdout.is_none();
     rule.serve.rollout().is_some() && rule.experiment().is_none_or(is_guard)
 }
 
@@ -147,8 +148,11 @@ fn continue_split(
         "/canary",
         "the flag already has a split, which reaches every host; serve one variant to all subjects first",
     )?;
-    let split = serve.rollout().filter(|_| rule.is_none_or(is_split));
-    let split = split.ok_or_else(|| Fault::new("/rule", "must be a percentage split"))?;
+    require(
+        rule.is_none_or(|rule| rule.experiment().is_none() || is_split(rule)),
+        "/rule",
+        "is the rule of an experiment; stop that first",
+    )?;
     require(
         rule.is_none_or(|rule| !rule.when.is_empty()) || place == Some(policy.rules.len() - 1),
         "",
@@ -169,6 +173,11 @@ fn continue_split(
     ramp.control = (*control).into();
     let known = flag.variants.contains_key(&ramp.variant);
     require(known, "/variant", "must be a variant of the flag")?;
+    // A rule that serves only the control is at 0%.
+    let Some(split) = serve.rollout() else {
+        ramp.from_percent = Some(0.0);
+        return Ok(());
+    };
     let mut percent = shares.get(ramp.variant.as_str()).copied().unwrap_or(0.0);
     if let Some(layer) = layer_of(split) {
         percent *= f64::from(layer.end) / f64::from(PARTS);
@@ -257,7 +266,7 @@ fn grow_in_layer(split: &mut Rollout, ramp: &Ramp, mut layer: Layer, parts: u32)
 }
 
 /// Gives the variant its share, with as many of its old buckets as fit. A split that is continued takes none from it.
-fn grow_in_place(split: &mut Rollout, ramp: &Ramp, parts: u32) {
+fn grow_in_place(split: &mut Rollout, ramp: &Ramp, parts: u32, is_continued: bool) {
     let (all, old) = (u64::from(PARTS), split.ranges());
     // A multiple of the total keeps every boundary.
     let factor = match split.bucketing.has_fixed_total() {
@@ -267,7 +276,7 @@ fn grow_in_place(split: &mut Rollout, ramp: &Ramp, parts: u32) {
     let old = Vec::from_iter(old.iter().map(|(name, length)| (*name, length * factor)));
     let had = old.iter().filter(|(name, _)| *name == ramp.variant);
     let had: u64 = had.map(|(_, length)| length).sum();
-    let least = if ramp.from_percent.is_some() { had } else { 0 };
+    let least = if is_continued { had } else { 0 };
     let wanted = (total(&old) * u64::from(parts) / all).max(least);
     let shares = vec![
         (&*ramp.variant, wanted),
@@ -279,12 +288,16 @@ fn grow_in_place(split: &mut Rollout, ramp: &Ramp, parts: u32) {
 }
 
 impl Course<'_> {
-    /// The rule that it replaces.
-    fn replaced(&self) -> Option<&Rule> {
+    /// The rule that it follows, as that was at the start.
+    pub(crate) fn followed(&self) -> Option<&Rule> {
         let before = self.before.as_ref()?;
         before
             .rules
             .get(position(before, self.ramp.rule.as_ref()?)?)
+    }
+
+    pub(crate) fn owns_default(&self) -> bool {
+        self.followed().is_none_or(|rule| rule.when.is_empty())
     }
 
     /// The split that it continues.
@@ -293,15 +306,22 @@ impl Course<'_> {
             .before
             .as_ref()
             .filter(|_| self.ramp.from_percent.is_some())?;
-        let serve = self.replaced().map_or(&before.default, |rule| &rule.serve);
+        let serve = self.followed().map_or(&before.default, |rule| &rule.serve);
         serve.rollout()
     }
 
     /// Whether both begin with the same subjects in the same variants.
     pub(crate) fn starts_like(&self, other: &Self) -> bool {
-        self.ramp == other.ramp
-            && self.replaced() == other.replaced()
-            && self.continued() == other.continued()
+        // The rule may have another name or position by now.
+        let [ours, theirs] = [self, other].map(|course| {
+            let mut ramp = course.ramp.clone();
+            ramp.rule = None;
+            (
+                ramp,
+                course.followed().map(|rule| (&rule.when, &rule.serve)),
+            )
+        });
+        ours == theirs && self.continued() == other.continued()
     }
 
     fn new_split(&self, name: &str, parts: u32) -> Rollout {
@@ -325,18 +345,18 @@ impl Course<'_> {
         !(self.generation.keeps_attribute() && self.ramp.from_percent == Some(0.0) && needs_others)
     }
 
-    /// The buckets of another split in the policy, so that subjects who pass between the two keep the variant (E2).
+    /// The buckets of another split in the policy or its schedule, so that subjects who pass between the two keep the variant (E2).
     fn inherited(&self) -> Option<Rollout> {
         let ramp = self.ramp;
-        let before = self.before.as_ref()?;
         let attribute = ramp.bucket_by.as_deref().unwrap_or(SUBJECT_KEY);
-        let mut splits = before
-            .default
-            .rollout()
-            .into_iter()
-            .chain(before.rollouts().map(|(_, split)| split));
+        let mut splits = Vec::new();
+        if let Some(before) = &self.before {
+            splits.extend(before.default.rollout());
+            splits.extend(before.rollouts().map(|(_, split)| split));
+        }
+        splits.extend(self.scheduled_split.as_ref().and_then(Serve::rollout));
         // A fixed total allows only whole percentages.
-        let other = splits.find(|split| {
+        let other = splits.into_iter().find(|split| {
             split.experiment.is_none()
                 && split.bucketing.attribute() == attribute
                 && !split.bucketing.has_fixed_total()
@@ -401,14 +421,14 @@ impl Course<'_> {
         }
         match layer {
             Some(layer) => grow_in_layer(&mut split, ramp, layer, parts),
-            None if !is_new => grow_in_place(&mut split, ramp, parts),
+            None if !is_new => grow_in_place(&mut split, ramp, parts, self.continued().is_some()),
             None => {}
         }
         split
     }
 
     /// What it serves at 100%. A split by an attribute stays one, so that lowering it later divides no organization.
-    fn finished(&self, step: usize) -> Serve {
+    pub(crate) fn finished(&self, step: usize) -> Serve {
         let variant = &self.ramp.variant;
         let reached = self.split(step);
         if !self.generation.keeps_attribute() || reached.bucketing.attribute() == SUBJECT_KEY {
@@ -421,67 +441,40 @@ impl Course<'_> {
         split.into()
     }
 
-    /// The rule and the default that it owns at a step, counted from 0.
-    fn owned(&self, step: usize) -> (Option<Rule>, Option<Serve>) {
-        if self.ramp.is_canary_step(step) {
-            let hosts = self.hosts.iter().map(|host| host.as_str().into()).collect();
-            let when = vec![Clause::new(Some(HOST), Op::In, hosts)];
-            let mut rule = Rule::new(when, self.canary_serve());
+    /// The overlay of a step, counted from 0, without the rollout's key. `index` is where the followed rule is now.
+    pub(crate) fn overlay(&self, step: usize, index: Option<usize>) -> Overlay {
+        let mut overlay = Overlay::default();
+        let mut default = Serve::Variant(self.ramp.control.clone());
+        let own_rule = |when, serve| {
+            let mut rule = Rule::new(when, serve);
             rule.id = Some(self.name.clone());
-            let control = Serve::Variant(self.ramp.control.clone());
-            return ((!self.hosts.is_empty()).then_some(rule), Some(control));
-        }
-        let targeted = self.replaced().filter(|rule| !rule.when.is_empty());
-        if self.ramp.steps[step] >= 100.0 {
-            let Some(mut rule) = targeted.cloned() else {
-                return (None, Some(self.finished(step)));
-            };
-            rule.serve = self.finished(step);
-            // Editors know a managed rule by its name. An edit would end the rollout while its guards still watch.
-            if self.generation.names_last_step() {
-                rule.id = Some(self.name.clone());
-            }
-            return (Some(rule), None);
-        }
-        let when = targeted.map(|rule| rule.when.clone()).unwrap_or_default();
-        let mut rule = Rule::new(when, self.split(step).into());
-        rule.id = Some(self.name.clone());
-        let control = Serve::Variant(self.ramp.control.clone());
-        (Some(rule), targeted.is_none().then_some(control))
-    }
-
-    /// Changes the policy from the previous step to this one.
-    pub(crate) fn apply(&self, policy: &mut Policy, step: usize) {
-        let previous = match step {
-            0 => self.replaced().cloned(),
-            _ => self.owned(step - 1).0,
+            Some(rule.to_json())
         };
-        let (rule, default) = self.owned(step);
-        replace_rule(policy, previous.as_ref(), rule);
-        policy.enabled = true;
-        if let Some(default) = default {
-            policy.default = default;
+        if self.ramp.is_canary_step(step) {
+            if !self.hosts.is_empty() {
+                let hosts = self.hosts.iter().map(|host| host.as_str().into()).collect();
+                let when = vec![Clause::new(Some(HOST), Op::In, hosts)];
+                overlay.rule = own_rule(when, self.canary_serve());
+            }
+        } else {
+            let is_finished = self.ramp.steps[step] >= 100.0;
+            let serve = match is_finished {
+                true => self.finished(step),
+                false => self.split(step).into(),
+            };
+            if is_finished {
+                default = serve.clone();
+            }
+            if let Some(index) = index {
+                let serve = serve.to_json();
+                overlay.follows = Some(FollowedRule { index, serve });
+            } else if !is_finished {
+                overlay.rule = own_rule(Vec::new(), serve);
+            }
         }
-    }
-
-    /// Changes the hosts of the canary step from those of `earlier` to its own.
-    pub(crate) fn move_canary(&self, earlier: &Self, policy: &mut Policy) {
-        replace_rule(policy, earlier.owned(0).0.as_ref(), self.owned(0).0);
-    }
-
-    /// Whether the policy, if it is enabled, still serves this step.
-    pub(crate) fn is_in(&self, policy: &Policy, step: usize) -> bool {
-        let (rule, default) = self.owned(step);
-        rule.is_none_or(|rule| policy.rules.contains(&rule))
-            && default.is_none_or(|default| policy.default == default)
-    }
-}
-
-/// Puts `new` where `old` is, or else last.
-fn replace_rule(policy: &mut Policy, old: Option<&Rule>, new: Option<Rule>) {
-    let rules = &mut policy.rules;
-    match rules.iter().position(|rule| Some(rule) == old) {
-        Some(at) => drop(rules.splice(at..=at, new)),
-        None => rules.extend(new),
+        if self.owns_default() {
+            overlay.default = Some(default.to_json());
+        }
+        overlay
     }
 }

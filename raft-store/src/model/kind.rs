@@ -12,11 +12,11 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::FLOOR;
+use super::level::{FEATURE_LEVEL, FLOOR};
 use super::values::{
     AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
-    KillSwitch, MemberRecord, Metric, PauseRecord, PendingChange, Predecessor, StoredValue,
-    Watermark, Webhook, check_event_name,
+    KillSwitch, MemberRecord, Metric, Overlay, PauseRecord, PendingChange, Predecessor,
+    StoredValue, Watermark, Webhook, check_event_name,
 };
 
 /// One row of the table.
@@ -216,6 +216,14 @@ object_kinds! {
         check_key: AppliedFile::check_key,
         check_value: |_, json| AppliedFile::parse(json).map(drop),
     },
+    /// The current step of the rollout of the policy with the same key.
+    Overlay => KindSpec {
+        name: "overlay",
+        scoped: true,
+        level: FEATURE_LEVEL,
+        check_key: check_key::<FlagKey>,
+        check_value: |_, json| Overlay::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -239,6 +247,7 @@ impl Kind {
                 | Self::Erasure
                 | Self::Watermark
                 | Self::AppliedFile
+                | Self::Overlay
         )
     }
 

@@ -60,6 +60,8 @@ pub enum Planted {
     SuspendsDisables,
     IgnoresReview,
     ReopensWindows,
+    SkipsBareCheck,
+    ReadsStoredPolicy,
 }
 
 /// The cluster is at a level that this release does not know.

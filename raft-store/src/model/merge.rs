@@ -11,6 +11,7 @@ use pennon_evaluator::document::{Document, Flag, Policy};
 use serde_json::Value;
 
 use self::ordered::OnClash;
+pub use self::ordered::find_rule;
 pub use self::overwriting::merge_overwriting;
 
 /// Applies the change from `base` to `edited` onto `current`. Null is an absent object. `None` on a conflict.

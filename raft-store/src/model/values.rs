@@ -9,10 +9,12 @@ mod experiment;
 mod guard;
 mod kill_switch;
 mod metric;
+mod overlay;
 mod pause;
 mod pending;
 mod pending_write;
 mod predecessor;
+mod query_range;
 mod ramp;
 mod retention;
 mod sums;
@@ -25,8 +27,8 @@ use serde_path_to_error::Segment;
 
 pub use self::{
     alert::*, applied_file::*, autopilot::*, canary::*, erasure::*, experiment::*, guard::*,
-    kill_switch::*, metric::*, pause::*, pending::*, pending_write::*, predecessor::*, ramp::*,
-    retention::*, sums::*, watermark::*, webhook::*,
+    kill_switch::*, metric::*, overlay::*, pause::*, pending::*, pending_write::*, predecessor::*,
+    ramp::*, retention::*, sums::*, watermark::*, webhook::*,
 };
 
 /// The value of an object kind.

@@ -69,7 +69,7 @@ pub(super) fn update(
             continue; // The next run compares the file with the new value.
         }
         let after = values.get(&object).copied().unwrap_or(stored(&object));
-        // The planner may have changed the value that was asked for, as when it ends a rollout.
+        // The planner may have changed the value that was asked for.
         let write = decided
             .index
             .get(&object)

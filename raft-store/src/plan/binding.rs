@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::forecast::{Expecting, Forecast, is_bound_by_approval, turn};
+use super::served_with;
 use crate::legacy;
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId};
@@ -67,7 +68,8 @@ impl<'a> Binding<'a> {
             grows_in_place: change.grows_in_place,
             has_own_salt: change.has_own_salt,
             keeps_attribute: change.keeps_attribute,
-            names_last_step: change.names_last_step,
+            scheduled_split: change.scheduled_split.clone(),
+            shortcut: change.shortcut.clone(),
             at_ms: change.at_ms,
             step: change.step,
             timeline: change.timeline.iter().take(1).cloned().collect(),
@@ -81,7 +83,7 @@ impl<'a> Binding<'a> {
         let mut effect = effects.remove(self.key).or_else(|| {
             let before = forecast.stored();
             let after = forecast.after(&alone, &before)?;
-            Some(PendingEffect::new(before, after))
+            Some(forecast.effect(&alone, before, after))
         })?;
         effect.uses = self.uses(object, &effect.after, Some(expecting));
         Some(effect)
@@ -149,9 +151,10 @@ impl<'a> Binding<'a> {
             let flag = Flag::from_json(&self.value(&object.sibling(Kind::Flag), expecting)).ok()?;
             Some(Policy::serving(flag.on_variant(), true))
         };
-        let Some(mut policy) = Policy::from_json(&value).ok().or_else(untargeted) else {
+        let Some(policy) = Policy::from_json(&value).ok().or_else(untargeted) else {
             return (Value::Null, Vec::new());
         };
+        let mut policy = served_with(self.machine, object, policy);
         policy.enabled = true;
         policy.targets.clear();
         policy.off_variant = None;

@@ -7,7 +7,7 @@ use pennon_evaluator::Fault;
 use super::checks::check_shape;
 use super::{Authority, Decided, DraftBatch, Refused, pending};
 use crate::machine::Machine;
-use crate::model::command::{Kind, Refusal};
+use crate::model::command::{Expected, Kind, Refusal};
 use crate::model::request::{Operation, Request};
 use crate::model::values::PendingAction;
 
@@ -44,6 +44,16 @@ pub(super) fn decide(
         parts.push(decided);
         // It keeps its place, so that a fault names the right write.
         write.operation = Operation::Rely;
+    }
+    // The preconditions are about the state that the author has seen, which the actions have changed.
+    for write in &mut rest.writes {
+        let [seen, now] = [&draft.machine, &step.machine].map(|machine| {
+            let found = machine.object(&write.object);
+            found.map(|found| found.version)
+        });
+        if seen != now && write.expected.holds(seen) {
+            write.expected = Expected::Any;
+        }
     }
     if rest.changes().next().is_some() {
         let (decided, _) = step.decide_writes(&rest, authority)?;

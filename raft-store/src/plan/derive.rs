@@ -12,6 +12,8 @@ use pennon_evaluator::{
 
 use crate::machine::Machine;
 use crate::model::command::{CompiledChange, Kind, ObjectId, Write};
+use crate::model::level::Planted;
+use crate::model::values::Overlay;
 
 /// A compile fault and the object it is in.
 pub(super) enum StateFault {
@@ -67,12 +69,54 @@ pub fn compile_one(
     )
 }
 
-pub(super) fn compile_state(
+/// Compiles a state for a write. A policy must also compile without its overlay, so that a rollback is always valid (R1).
+///
+/// The limits are for what people wrote. A switch changes nothing of that, and must work whatever it is.
+pub(super) fn compile_checked(
     next: &Machine,
     environment: &EnvironmentKey,
     key: &StateKey,
     changed_at: Version,
     limits: &Limits,
+    is_switch: bool,
+) -> Result<Option<Extended<EvaluationState>>, StateFault> {
+    if overlay_of(next, environment, key).is_none() {
+        return compile_under(next, environment, key, changed_at, limits, None);
+    }
+    if !is_switch && !next.features().has(Planted::SkipsBareCheck) {
+        compile_under(next, environment, key, changed_at, limits, None)?;
+    }
+    compile_state(next, environment, key, changed_at, &Limits::GREATEST)
+}
+
+fn overlay_of<'a>(
+    machine: &'a Machine,
+    environment: &EnvironmentKey,
+    key: &StateKey,
+) -> Option<&'a str> {
+    let flag = key.as_flag()?;
+    let object = ObjectId::unchecked(Kind::Overlay, Some(environment.clone()), flag.shared());
+    machine.object(&object).map(|found| &*found.value)
+}
+
+fn compile_state(
+    next: &Machine,
+    environment: &EnvironmentKey,
+    key: &StateKey,
+    changed_at: Version,
+    limits: &Limits,
+) -> Result<Option<Extended<EvaluationState>>, StateFault> {
+    let overlay = overlay_of(next, environment, key);
+    compile_under(next, environment, key, changed_at, limits, overlay)
+}
+
+fn compile_under(
+    next: &Machine,
+    environment: &EnvironmentKey,
+    key: &StateKey,
+    changed_at: Version,
+    limits: &Limits,
+    overlay: Option<&str>,
 ) -> Result<Option<Extended<EvaluationState>>, StateFault> {
     let references = GroundReferences {
         machine: next,
@@ -93,8 +137,10 @@ pub(super) fn compile_state(
             };
             let config = Extended::<FlagConfig>::parse(&flag, &config_object.value)
                 .map_err(|faults| StateFault::In(flag_id, faults))?;
-            let policy =
-                Extended::<TargetingPolicy>::parse(&policy_object.value).map_err(in_policy)?;
+            let served = overlay.map(|overlay| Overlay::served_text(&policy_object.value, overlay));
+            let served = served.transpose().map_err(in_policy)?;
+            let text = served.as_deref().unwrap_or(&policy_object.value);
+            let policy = Extended::<TargetingPolicy>::parse(text).map_err(in_policy)?;
             let (config_at, policy_at) = (config_object.version, policy_object.version);
             policy.compile(
                 &config,
@@ -174,6 +220,7 @@ pub(super) fn users_left(before: &Machine, next: &Machine, write: &Write) -> Vec
             }
             users
         }
+        (Kind::Overlay, _) => Vec::new(),
         (_, Some(environment)) if deleted => broken_users(next, environment, object, true),
         _ => Vec::new(),
     }
@@ -233,7 +280,9 @@ fn broken_users(
 
 fn state_key(object: &ObjectId) -> Option<StateKey> {
     match object.kind() {
-        Kind::Flag | Kind::Policy => StateKey::new(StateKind::Flag, object.key()).ok(),
+        Kind::Flag | Kind::Policy | Kind::Overlay => {
+            StateKey::new(StateKind::Flag, object.key()).ok()
+        }
         Kind::Segment => StateKey::new(StateKind::Segment, object.key()).ok(),
         _ => None,
     }

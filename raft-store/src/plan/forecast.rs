@@ -8,12 +8,13 @@ use serde_json::{Value, json};
 
 use super::approvals::parsed;
 use super::switches;
-use super::{flag_of, merge_edit, pending::members, rule_shares};
+use super::{flag_of, pending::members, served_with};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId};
-use crate::model::course::{self, Course};
-use crate::model::merge::absent_policy;
-use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
+use crate::model::merge::{absent_policy, merge};
+use crate::model::values::{
+    PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp,
+};
 
 /// One object, with the rest of the configuration.
 #[derive(Clone, Copy)]
@@ -76,20 +77,43 @@ impl<'a> Forecast<'a> {
         write: &PendingWrite,
         current: &Value,
     ) -> Option<Value> {
+        let stepped = || {
+            Some(
+                self.next_step(change, current)?
+                    .stored
+                    .to_json_like(current),
+            )
+        };
         match write.op {
+            PendingOp::Rollout => stepped(),
+            _ if change.shortcut.is_some() => stepped(),
             _ if write.only_disables() => Some(self.switched(current, false)),
             PendingOp::Enable | PendingOp::Disable => Some(self.switched(current, true)),
             PendingOp::Members => members::fits(write, current).then(|| current.clone()),
             PendingOp::Delete => (write.before == *current).then_some(Value::Null),
             // As on a missing policy, an edit that builds on another one cannot run without that.
             PendingOp::Put if self.lacks_base(write, current) => None,
-            PendingOp::Put => merge_edit(
-                self.machine,
-                self.object,
-                [&self.base(write, current), &write.value, current],
-            ),
-            PendingOp::Rollout => self.stepped(change, current),
+            PendingOp::Put => merge(&self.base(write, current), &write.value, current),
         }
+    }
+
+    /// What a change shows that it does. A step writes no policy, so it shows what is served.
+    pub(super) fn effect(
+        self,
+        change: &PendingChange,
+        before: Value,
+        after: Value,
+    ) -> PendingEffect {
+        let is_step = change.rollout.is_some() || change.shortcut.is_some();
+        let Some(step) = is_step.then(|| self.next_step(change, &before)).flatten() else {
+            return PendingEffect::new(before, after);
+        };
+        let after = step.served.to_json_like(&after);
+        let before = match Policy::from_json(&before) {
+            Ok(policy) => served_with(self.machine, self.object, policy).to_json_like(&before),
+            Err(_) => before,
+        };
+        PendingEffect::new(before, after)
     }
 
     fn switched(self, current: &Value, on: bool) -> Value {
@@ -186,47 +210,6 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    fn stepped(self, change: &PendingChange, current: &Value) -> Option<Value> {
-        let mut course = change.course()?;
-        let mut policy = Policy::from_json(current).ok();
-        if change.step == 0 {
-            let mut ramp = course.ramp.clone();
-            let start = rule_shares::starting_policy(self.machine, self.object, &ramp, current);
-            policy = Policy::from_json(&start).ok();
-            if let Some(policy) = &policy {
-                rule_shares::check_rollout(self.machine, self.object, &ramp, policy).ok()?;
-            }
-            let flag = flag_of(self.machine, self.object).ok()?;
-            course::prepare(&mut ramp, &flag, policy.as_ref(), course.generation).ok()?;
-            let now = Course {
-                ramp: &ramp,
-                name: course.name.clone(),
-                before: policy.clone(),
-                generation: course.generation,
-                has_own_salt: change.has_own_salt,
-                hosts: &[],
-                canary_experiment: None,
-            };
-            if !now.starts_like(&course) {
-                return None;
-            }
-            course.before.clone_from(&policy);
-        } else if !course.is_in(policy.as_ref()?, change.step - 1) {
-            return None;
-        }
-        let mut policy = policy.unwrap_or_else(|| Policy::serving(&course.ramp.control, true));
-        if change.step < course.ramp.steps.len() {
-            course.apply(&mut policy, change.step);
-        }
-        // Guards watch the last step for one more interval.
-        let finishes =
-            change.step + usize::from(!course.ramp.is_guarded()) >= course.ramp.steps.len();
-        if finishes && course.generation.grows_in_place() {
-            course.keep(&mut policy);
-        }
-        Some(policy.to_json_like(current))
-    }
-
     /// The change, made against the default that an earlier scheduled change has set, if that resolves their conflict.
     /// So "10% on Monday, 50% on Wednesday" is a sequence.
     pub(super) fn following(
@@ -234,12 +217,14 @@ impl<'a> Forecast<'a> {
         change: &PendingChange,
         current: &Value,
     ) -> Option<PendingChange> {
+        let is_edit = change.shortcut.is_none();
         let mut change = change.clone();
         let write = change
             .writes
             .iter_mut()
             .find(|write| write.is_of(self.object));
-        let write = write.filter(|write| write.op == PendingOp::Put && write.is_of_policy())?;
+        let write =
+            write.filter(|write| is_edit && write.op == PendingOp::Put && write.is_of_policy())?;
         let mut base = Policy::from_json(&self.base(write, current)).ok()?;
         base.default = Policy::from_json(current).ok()?.default;
         write.before = base.to_json_like(current);
@@ -279,7 +264,7 @@ impl<'a> Forecast<'a> {
             if will_run {
                 (current, last_ms) = (after.clone(), change.at_ms);
             }
-            effects.insert(*key, PendingEffect::new(before, after));
+            effects.insert(*key, self.effect(change, before, after));
         }
         (effects, current)
     }
@@ -314,7 +299,13 @@ impl<'a> Forecast<'a> {
         if write.only_targets && shown.enabled {
             return true;
         }
-        for rollout in self.changes().values().filter(|change| change.step > 0) {
+        // What release 0.7.0 showed has the step of a running rollout, and names a followed rule after its rollout.
+        for (old, new) in shown.rules.iter_mut().zip(&after.rules) {
+            if old.id.as_deref().is_some_and(Ramp::is_name) && old.when == new.when {
+                old.id.clone_from(&new.id);
+            }
+        }
+        if let Some((_, rollout)) = self.machine.running_rollout(self.object) {
             let id = Some(rollout.rule_name());
             shown.rules.retain(|rule| rule.id != id);
             after.rules.retain(|rule| rule.id != id);

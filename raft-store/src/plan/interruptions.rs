@@ -1,6 +1,6 @@
 //! What a change set does to other pending changes, in the same entry (I13).
 //!
-//! A kill switch, a rollback, an edit of a tested value or the revocation of the author suspends them. A conflicting write or a closed window makes
+//! A kill switch, a rollback, an edit of a tested value or audience, or the revocation of the author suspends them. A conflicting write or a closed window makes
 //! them lapse. `rebinding` then finds those that would no longer do what they showed.
 
 mod rebinding;
@@ -61,6 +61,9 @@ pub(super) fn update(
     for (object, value) in &values {
         match (object.kind(), value) {
             (Kind::Environment, None) => others.lapse_within(object.key()),
+            (Kind::Overlay, None) if own.is_none() && decided.index.contains_key(object) => {
+                others.cancel_rollout(&object.sibling(Kind::Policy))
+            }
             (Kind::Environment, _) if parsed(*value)["require_approval"] == true => {
                 others.void_uncovered(object.key())
             }
@@ -76,6 +79,13 @@ pub(super) fn update(
             others.leave_project(object, *value);
             others.edit_tested_value(object, *value);
         }
+    }
+    for policy in &decided.retargeted {
+        others.each_on(policy, |other| {
+            if other.change.started_rollout().is_some() {
+                other.interrupt("the conditions of its rule were edited");
+            }
+        });
     }
     let own_objects = Vec::from_iter(own.into_iter().flat_map(PendingChange::objects));
     if own.is_some_and(|own| !own.state.is_open()) {
@@ -189,6 +199,18 @@ impl<'a> Others<'a> {
                         .base_after(write, &now, is_switch)
                         .unwrap_or_default();
                 }
+            }
+        });
+    }
+
+    /// A restore has gone back to before its start.
+    fn cancel_rollout(&mut self, policy: &ObjectId) {
+        self.each_on(policy, |other| {
+            if other.change.started_rollout().is_some() {
+                other.change.state = PendingState::Cancelled;
+                other.change.held = None;
+                other.change.blind = None;
+                other.record("cancelled", "a backup from before its start was restored");
             }
         });
     }

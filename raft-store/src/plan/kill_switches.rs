@@ -340,12 +340,14 @@ fn check(lifted: &Lifted, witness: Witness, decided: &Decided) -> Result<(), Ref
 
 /// The policy that a guard's rollback leaves off in this entry, unless a person's record says more.
 fn rolled_back(draft: &DraftBatch, change: &PendingChange, decided: &Decided) -> Option<ObjectId> {
+    change.started_rollout()?;
+    let policy = change.objects().next()?;
     let is_now = change.state == PendingState::RolledBack
         && change.latest("rolled_back")?.version == draft.version.get();
-    let policy = change
-        .objects()
-        .next()
-        .filter(|_| is_now && change.step > 0)?;
+    // A rollout switches its flag only if its rollback was refused.
+    if !is_now && !decided.switched.contains(&policy) {
+        return None;
+    }
     let is_off = is_enabled(&decided.value_after(&draft.machine, &policy)?) == Some(false);
     (is_off && draft.machine.kill_switch(&policy).is_none()).then_some(policy)
 }

@@ -32,7 +32,7 @@ pub(super) fn update(draft: &DraftBatch, decided: &mut Decided) -> Result<(), Re
             faults,
         });
     }
-    let after = |object: &ObjectId| decided.value_after(machine, object);
+    let after = |object: &ObjectId| decided.served_after(machine, object);
     let mut reach = Reach::new(&after);
     let mut writes = Vec::new();
     for experiment in affected(machine, decided) {
@@ -122,7 +122,7 @@ fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
                 .iter()
                 .map(|write| &write.object)
                 .filter(|object| match object.kind() {
-                    Kind::Policy => object.environment() == Some(environment),
+                    Kind::Policy | Kind::Overlay => object.environment() == Some(environment),
                     kind => kind == Kind::Flag,
                 });
         let mut next = Vec::from_iter(

@@ -7,6 +7,7 @@ mod canary;
 mod creation;
 pub(super) mod members;
 mod moving;
+mod rollback;
 mod salts;
 mod shortcuts;
 mod steps;
@@ -233,7 +234,7 @@ impl Transition<'_> {
             PendingState::Active
         };
         change.due_ms = match change.started_rollout() {
-            Some(ramp) => now_ms + u64::from(ramp.every_seconds) * 1_000,
+            Some(_) => now_ms + change.step_ms(),
             None => now_ms.max(change.at_ms.unwrap_or(0)),
         };
     }
@@ -295,11 +296,14 @@ impl Transition<'_> {
                 });
             }
             (PendingAction::Cancel, _) if state.is_open() || state == Lapsed => {
-                if !self.is(Planted::IgnoresCancel) {
-                    self.change.state = PendingState::Cancelled;
+                let open = self.change.clone();
+                if self.is(Planted::IgnoresCancel) {
+                    self.record_with_reason("cancelled");
+                    return self.save();
                 }
+                self.change.state = PendingState::Cancelled;
                 self.record_with_reason("cancelled");
-                return self.take_back(state);
+                return self.take_back(open);
             }
             (PendingAction::Spare(spared), _) if state.is_open() => {
                 let policy = ObjectId::policy(spared.environment, spared.flag.as_str());
@@ -325,6 +329,12 @@ impl Transition<'_> {
             {
                 return Err(self.blocked("waits for its canary".into()));
             }
+            (PendingAction::Apply(_), Active)
+                if self.draft.machine.awaits_upgrade(&self.change) =>
+            {
+                return self.await_upgrade();
+            }
+            (PendingAction::Split, _) if state.is_open() => return self.split(),
             (PendingAction::Apply(evidence), Active) => {
                 self.change.evidence = evidence;
                 return self.apply();
@@ -364,10 +374,11 @@ impl Transition<'_> {
                 self.suspend("its time passed more than an hour ago; resume it to apply it now")
             }
             (PendingAction::RollBack(evidence), _) if state.is_open() => {
+                let open = self.change.clone();
                 self.change.state = PendingState::RolledBack;
                 self.record("rolled_back", evidence.summary.as_str());
                 self.change.evidence = Some(evidence);
-                return self.take_back(state);
+                return self.take_back(open);
             }
             (PendingAction::Receipt(receipt), _) if self.change.awaits_receipt() => {
                 let rest = if receipt.complete {
@@ -390,11 +401,20 @@ impl Transition<'_> {
     }
 
     fn hold(&mut self, why: String) {
-        // The limit of a hold counts from this event, and so leaves out the wait for an import.
-        if self.change.held.is_none() || self.change.awaits_import() {
+        // The limit of a hold counts from this event, and so leaves out the wait for an import or an upgrade.
+        let change = &self.change;
+        if change.held.is_none() || change.awaits_import() || change.is_held_for_upgrade() {
             self.record("held", why.as_str());
         }
         self.change.held = Some(why);
+    }
+
+    fn await_upgrade(mut self) -> Decision {
+        if self.change.is_held_for_upgrade() {
+            return Err(self.blocked("waits for the upgrade to finish".into()));
+        }
+        self.hold(PendingChange::AWAITS_UPGRADE.into());
+        self.save()
     }
 
     fn resume(&mut self, author: Author) -> Result<(), Refused> {
@@ -438,6 +458,14 @@ impl Transition<'_> {
             self.record_with_reason("requested");
         }
         Ok(())
+    }
+
+    /// Why these writes would be refused, apart from their approval and from an upgrade that they wait for.
+    fn try_out(&self, writes: Vec<RequestedWrite>) -> Result<(), Refused> {
+        match self.decide(writes, Approved::Everywhere, false) {
+            Err(refused) if !matches!(refused.refusal, Refusal::NotEnabled { .. }) => Err(refused),
+            _ => Ok(()),
+        }
     }
 
     fn save(&self) -> Decision {

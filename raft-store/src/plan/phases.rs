@@ -14,20 +14,29 @@ use super::{Decided, DraftBatch};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
 use crate::model::values::{
-    ExperimentConfig, ExperimentDesign, ExperimentPhase, LATE_SECONDS, PHASES_MAX, StoredValue,
-    require, shares,
+    ExperimentConfig, ExperimentDesign, ExperimentPhase, LATE_SECONDS, PHASES_MAX, Ramp,
+    StoredValue, require, shares,
 };
 
 /// Validates the written experiments, and adds or amends the writes of those whose phases change.
-pub(super) fn update(draft: &DraftBatch, decided: &mut Decided) -> Result<(), Refusal> {
-    let stored = |object: &ObjectId| {
-        draft
-            .machine
-            .object(object)
-            .map(|found| found.value.clone())
+///
+/// A restore brings the phases of the backup, except those of a rollout's guards.
+pub(super) fn update(
+    draft: &DraftBatch,
+    restores: bool,
+    decided: &mut Decided,
+) -> Result<(), Refusal> {
+    let stored = |object: &ObjectId| match object.kind() {
+        Kind::Policy => draft.machine.served_policy(object),
+        _ => Some(draft.machine.object(object)?.value.clone()),
     };
-    for object in affected(&draft.machine, decided) {
-        let after = |object: &ObjectId| decided.value_after(&draft.machine, object);
+    let mut experiments = affected(&draft.machine, decided);
+    if restores {
+        experiments
+            .retain(|one| Ramp::is_guard_name(one.key()) && !decided.index.contains_key(one));
+    }
+    for object in experiments {
+        let after = |object: &ObjectId| decided.served_after(&draft.machine, object);
         let (Some(text), Some(environment)) = (after(&object), object.environment()) else {
             continue;
         };
@@ -95,7 +104,9 @@ fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
             let environments = machine.environments();
             found.extend(environments.flat_map(|one| experiments_on(machine, one, object.key())));
         }
-        let (Kind::Policy, Some(environment)) = (object.kind(), object.environment()) else {
+        let (Kind::Policy | Kind::Overlay, Some(environment)) =
+            (object.kind(), object.environment())
+        else {
             continue;
         };
         if decided.switched.contains(object)
@@ -107,7 +118,11 @@ fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
             continue;
         }
         found.extend(experiments_on(machine, environment, object.key()));
-        for rule in rules(value.clone()) {
+        let served = match object.kind() {
+            Kind::Overlay => decided.served_after(machine, &object.sibling(Kind::Policy)),
+            _ => value.clone(),
+        };
+        for rule in rules(served) {
             let key = rule.experiment().map(|one| one.key.as_str());
             found.extend(key.map(|key| ObjectId::experiment(environment.clone(), key)));
         }

@@ -311,7 +311,7 @@ impl<'a> Rights<'a> {
             false => projects,
         };
         match object.kind() {
-            Kind::Flag | Kind::Policy | Kind::KillSwitch => of_flag(object.key()),
+            Kind::Flag | Kind::Policy | Kind::KillSwitch | Kind::Overlay => of_flag(object.key()),
             // An edit of members creates a missing segment without a project.
             Kind::Segment => or_unassigned(self.texts(object).map(project_in).collect()),
             Kind::Experiment => {

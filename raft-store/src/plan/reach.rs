@@ -13,11 +13,15 @@ const DEPTH_MAX: usize = 64;
 
 /// Why none can, apart from its own switch.
 pub fn unreached(view: &Machine, policy: &ObjectId) -> Option<String> {
-    Reach::new(&|object| Some(view.object(object)?.value.clone())).unreached(policy)
+    let served = |object: &ObjectId| match object.kind() {
+        Kind::Policy => view.served_policy(object),
+        _ => Some(view.object(object)?.value.clone()),
+    };
+    Reach::new(&served).unreached(policy)
 }
 
 pub(super) struct Reach<'a> {
-    /// The values of objects, as they are or as a change set leaves them.
+    /// The served values of objects, as they are or as a change set leaves them.
     value: &'a dyn Fn(&ObjectId) -> Option<Arc<str>>,
     /// The variants that each policy can serve, as far as they were needed.
     served: BTreeMap<ObjectId, BTreeSet<String>>,

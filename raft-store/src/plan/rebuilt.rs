@@ -6,7 +6,7 @@ use super::{DraftBatch, Operation, Planned, Request, RequestedWrite};
 use crate::machine::Machine;
 use crate::model::command::{Expected, ObjectId, Origin, Outcome, Refusal};
 
-/// Compiles objects as a restore into an empty cluster would, at the version and the feature level of `like`.
+/// Compiles objects as a restore into an empty cluster would, at the version of `like`.
 ///
 /// # Errors
 /// The objects are invalid together.
@@ -21,7 +21,7 @@ pub fn rebuilt(
         Origin::new("", None),
     );
     request.onto = Some(empty.digest());
-    let mut draft = DraftBatch::on(&empty).unbounded();
+    let mut draft = DraftBatch::on(&empty).unbounded().trial();
     match draft.plan(&request) {
         Planned::Answered(Outcome::Refused { refusal, .. }) => Err(refusal),
         _ => Ok(draft.machine),

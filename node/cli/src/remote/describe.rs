@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use pennon_client::api::{DescribeRequest, FlagDescription, ObjectName, ops};
-use pennon_editing::managed::{Owner, Owners};
 use pennon_editing::present::words::meant;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::Kind;
@@ -96,18 +95,6 @@ pub(crate) async fn flag_of(
         .find(&ObjectName::new("flag", None, &object.key))
         .await?;
     Ok(found.and_then(|flag| Flag::from_stored(&flag.value).ok()))
-}
-
-pub(crate) fn owners(flag: &FlagDescription) -> Owners {
-    let owners = flag.rules.iter().filter_map(|rule| {
-        let rule_id = rule.id.clone();
-        let rollout = rule
-            .rollout
-            .clone()
-            .map(|key| Owner::Rollout { key, rule_id });
-        rollout.or(rule.experiment.clone().map(|key| Owner::Experiment { key }))
-    });
-    Owners(owners.collect())
 }
 
 /// A flag's definition, for the names and labels of its variants. Without it they stay as they are, so errors are left to the command's own request.

@@ -5,6 +5,8 @@ use pennon_evaluator::document::{Document, Flag, Policy, Rollout, Rule, Serve};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::served_with;
+use pennon_raft_store::values::PendingOp;
 
 use super::note;
 use super::percentages::Split;
@@ -48,7 +50,9 @@ impl Layout<'_> {
         place: Place,
     ) -> Option<Warning> {
         let (rule, split) = split_at(policy, place)?;
-        let mut known = plain_rules(before);
+        // Its subjects have the buckets of a running rollout.
+        let served = served_with(self.view, self.object, before.clone());
+        let mut known = plain_rules(&served);
         let reached = known
             .iter()
             .find(|old| covers(&old.when, &rule.when))
@@ -59,11 +63,14 @@ impl Layout<'_> {
             .pending_on(self.object)
             .flat_map(|(_, change)| &change.writes);
         let pending = pending.filter(|write| write.object().as_ref() == Some(self.object));
-        known.extend(
-            pending
-                .flat_map(|write| Policy::from_json(&write.value))
-                .flat_map(|one| plain_rules(&one)),
-        );
+        for write in pending {
+            let step = write
+                .shown
+                .as_ref()
+                .filter(|_| write.op == PendingOp::Rollout);
+            let value = step.map_or(&write.value, |step| &step.after);
+            known.extend(Policy::from_json(value).iter().flat_map(plain_rules));
+        }
         known.extend(plain_rules(policy));
         let old = first_split(reached.iter().chain(&known), &split)?;
         match self.rebalanced(old, &split) {

@@ -15,11 +15,11 @@ use crate::stored;
 
 /// The rule to copy from the policy `object`.
 pub(super) fn source(view: &Machine, object: ObjectId, name: &str) -> Result<Rule, EditError> {
-    let Some(Policy { mut rules, .. }) = stored::document(view, &object) else {
+    let Some(Policy { mut rules, .. }) = stored::policy(view, &object) else {
         return Err(EditError::Missing(object));
     };
-    let at = find_rule(&rules, name).map_err(|why| why.in_policy(view, &object))?;
-    // As a plain split, it would cover the subjects outside its experiment, or freeze one step of its rollout.
+    let at = find_rule(&rules, name)?;
+    // As a plain split, it would cover the subjects outside its experiment.
     let owners = Owners::of(view, &object, &rules);
     refuse(
         format!("rule {} of the {object}", at + 1),

@@ -11,7 +11,7 @@ use super::review::Editor;
 use crate::movers::{self, Versions};
 use crate::present::status;
 use crate::present::words;
-use crate::stored::{document, flag_of};
+use crate::stored::{flag_of, served_policy};
 
 const EFFECTS_MAX: usize = 20;
 const EXAMINED_MAX: usize = 1_000;
@@ -293,7 +293,7 @@ fn status_change(views: [&Machine; 2], policy: &ObjectId) -> Option<String> {
                 view,
                 policy,
                 &flag_of(view, policy)?,
-                document(view, policy).as_ref(),
+                served_policy(view, policy).as_ref(),
             )
             .text,
         )

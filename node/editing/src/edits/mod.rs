@@ -29,7 +29,6 @@ use pennon_client::api::ObjectName;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault};
 use pennon_raft_store::command::{Kind, ObjectId, Refusal};
-use pennon_raft_store::machine::Machine;
 use serde_json::Value;
 
 use crate::managed::Owner;
@@ -58,12 +57,6 @@ pub enum EditError {
     SegmentDiffers(String),
     #[error("there is no rule {0:?}")]
     UnknownRule(String),
-    #[error("there is no rule {name:?}: rollout {rollout} has renamed it to {id} until it ends")]
-    RenamedRule {
-        name: String,
-        rollout: String,
-        id: String,
-    },
     #[error("the position must be from 1 to {0}")]
     Position(usize),
     #[error("{part} is managed by {owner}; {} it first", if owner.is_rollout() { "wait for its end, or cancel" } else { "stop" })]
@@ -92,28 +85,9 @@ impl EditError {
         match self {
             Self::Invalid(_) | Self::InvalidField(..) => Some(Code::InvalidEdit),
             Self::Managed { .. } => Some(Code::Managed),
-            Self::UnknownRule(_) | Self::RenamedRule { .. } => Some(Code::UnknownRule),
+            Self::UnknownRule(_) => Some(Code::UnknownRule),
             Self::Position(_) => Some(Code::RulePosition),
             _ => None,
-        }
-    }
-
-    /// Says what became of an unknown rule, if a rollout of the policy has borrowed it.
-    fn in_policy(self, view: &Machine, policy: &ObjectId) -> Self {
-        let Self::UnknownRule(name) = self else {
-            return self;
-        };
-        let borrower = view.pending_on(policy).find(|(_, change)| {
-            let ramp = change.started_rollout();
-            ramp.is_some_and(|ramp| ramp.rule.as_ref() == Some(&name))
-        });
-        match borrower {
-            Some((key, change)) => Self::RenamedRule {
-                name,
-                rollout: key.to_string(),
-                id: change.rule_name(),
-            },
-            None => Self::UnknownRule(name),
         }
     }
 
@@ -139,7 +113,7 @@ impl EditError {
             return None;
         };
         let (kind, key) = match owner {
-            Owner::Rollout { key, .. } => (Kind::Pending, key),
+            Owner::Rollout { key } => (Kind::Pending, key),
             Owner::Experiment { key } => (Kind::Experiment, key),
         };
         Some(ObjectName::new(kind.as_str(), None, key))

@@ -1,6 +1,6 @@
 //! Copies a policy to another environment, with the segments that it needs and the policy of `FLAG/variant`.
 //!
-//! Rollouts and experiments run in one environment. The source's rules for them are left out, and the target's stay.
+//! Rollouts and experiments run in one environment. Those of the source are left out, and those of the target go on.
 
 use std::collections::BTreeSet;
 
@@ -15,12 +15,12 @@ use serde_json::Value;
 use super::buckets::Layout;
 use super::import::keep_record;
 use super::review::Editor;
-use super::targeting::{initial_policy, insertion_point, refuse};
+use super::targeting::{initial_policy, insertion_point};
 use super::{EditError, Edited, invalid, note};
 use crate::lint::Objects;
-use crate::managed::Owners;
-use crate::rollouts;
-use crate::stored::{self, document};
+use crate::managed::{self, Owners};
+use crate::rollouts::{self, Running};
+use crate::stored;
 use crate::warnings::stays_off;
 
 pub(super) fn promote(
@@ -71,18 +71,12 @@ pub(super) fn copy_of(
     let view: &Machine = &editor.view;
     let mut policy = match editor.is_placeholder(source)? {
         true => initial_policy(flag),
-        false => document(view, source).ok_or_else(|| EditError::Missing(source.clone()))?,
+        false => stored::policy(view, source).ok_or_else(|| EditError::Missing(source.clone()))?,
     };
     let mut owners = Owners::of(view, source, &policy.rules);
-    for (_, change) in view.pending_on(source) {
-        change.take_back_targeting(&mut policy, flag);
-        // Its last step is copied.
-        owners
-            .0
-            .retain(|owner| !owner.is_rollout() || !change.is_at_last_step());
-    }
     policy.rules.retain(|rule| owners.of_rule(rule).is_none());
-    rollouts::release_all(view, source, flag, &mut policy);
+    owners.0.extend(managed::rollout(view, source));
+    rollouts::release_all(view, source, &mut policy);
     Ok((policy, owners))
 }
 
@@ -107,7 +101,7 @@ pub(super) fn copy_policy(
     }
     let needed = policy.segments().map(Into::into).collect();
 
-    let replaced: Option<Policy> = document(view, target);
+    let replaced = stored::policy(view, target);
     let was_on = replaced.as_ref().is_some_and(|old| old.enabled);
     if let Some(old) = replaced
         .as_ref()
@@ -127,7 +121,6 @@ pub(super) fn copy_policy(
     }
     let mut kept = replaced.map(|old| old.rules).unwrap_or_default();
     let owners = Owners::of(view, target, &kept);
-    refuse(format!("the policy in {to}"), owners.rollout())?;
     kept.retain(|rule| owners.of_rule(rule).is_some());
     // The source may have an earlier copy of them.
     policy.rules.retain(|rule| owners.of_rule(rule).is_none());
@@ -137,6 +130,14 @@ pub(super) fn copy_policy(
         edited
             .notes
             .push(note(format!("{owner} keeps its rule in {to}")));
+    }
+
+    if let Some(rollout) = Running::of(view, target) {
+        if rollout.lapses_with(Some(&policy)) {
+            return Err(rollout.manages(format!("a part of the policy in {to}")));
+        }
+        let message = format!("{} goes on in {to}", rollout.owner());
+        edited.notes.push(note(message));
     }
 
     if keeps_state {

@@ -11,16 +11,16 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
-use pennon_evaluator::document::{Document, Flag, Segment};
+use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{
     Code, EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::machine::{Machine, MachineView};
-use pennon_raft_store::merge::merge_overwriting;
+use pennon_raft_store::merge::{merge, merge_overwriting};
 use pennon_raft_store::plan::{
-    Lift, Operation, Request, RequestedWrite, RuleShare, lifted, merge_edit, scheduled_removals,
+    Lift, Operation, Request, RequestedWrite, RuleShare, lifted, scheduled_removals, served_with,
 };
 use pennon_raft_store::values::PendingAction;
 use serde_json::{Value, json};
@@ -268,8 +268,7 @@ impl Editor {
         let [mut base, mut current] = [base.clone(), stored::value(&self.view, object)];
         secrets::redact(object.kind(), &mut base);
         secrets::redact(object.kind(), &mut current);
-        merge_edit(&self.view, object, [&base, value, &current])
-            .ok_or_else(|| EditError::Conflict(object.clone(), why))
+        merge(&base, value, &current).ok_or_else(|| EditError::Conflict(object.clone(), why))
     }
 
     /// Changes the subject keys of a segment.
@@ -484,20 +483,25 @@ impl Editor {
             .iter()
             .find(|(object, _)| object.kind() == Kind::Flag)
             .and_then(|(_, value)| Flag::from_json(value).ok());
+        let cancels = actions.iter().any(|action| action.operation.is_stop());
         let mut writes = Vec::new();
         for (object, value) in values {
             // A note quotes a kill switch that comes back.
             if object.kind() != Kind::KillSwitch {
-                let mut old = stored::value(before, &object);
                 // Only a placeholder is replaced by the same value.
-                if old == value {
-                    old = Value::Null;
-                }
+                let old = match stored::value(before, &object) == value {
+                    true => Value::Null,
+                    false => stored::served_value(before, &object),
+                };
+                let new = match cancels {
+                    true => value.clone(),
+                    false => self.as_served(&object, &value),
+                };
                 let flag = stored::flag_of(before, &object);
                 let flag = flag.as_ref().or(new_flag.as_ref());
                 preview
                     .diffs
-                    .push(diff::with_flag(flag, &object, &old, &value));
+                    .push(diff::with_flag(flag, &object, &old, &new));
             }
             let (change, write) = self.change(object, value);
             preview.changes.push(change);
@@ -506,6 +510,16 @@ impl Editor {
         preview.changes.extend(actions.iter().map(action_change));
         writes.extend(actions);
         self.complete(preview, writes, naming)
+    }
+
+    /// A new value with the step of its rollout, if that goes on.
+    fn as_served(&self, object: &ObjectId, value: &Value) -> Value {
+        if self.view.running_rollout(object).is_some()
+            && let Ok(policy) = Policy::from_json(value)
+        {
+            return served_with(&self.view, object, policy).to_json_like(value);
+        }
+        value.clone()
     }
 
     /// An item of the change set for the caller, and the same for the dry run. Null deletes.

@@ -7,7 +7,7 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
 
 use super::percentages::Split;
-use super::targeting::{Edit, Targeting, refuse};
+use super::targeting::{Edit, Targeting};
 use super::{EditError, invalid, note};
 use crate::present::words::rounded;
 
@@ -53,7 +53,7 @@ impl Targeting {
         &self,
         shares: &'a [RuleShare],
     ) -> Result<Option<&'a RuleShare>, EditError> {
-        refuse("the default".into(), self.owners.rollout())?;
+        self.check_default()?;
         let general = Vec::from_iter(shares.iter().filter(|one| one.is_general));
         if let ([only], Some(default)) = (&general[..], self.policy.default.variant())
             && default != only.variant

@@ -14,7 +14,8 @@ use super::{EditError, note};
 use crate::managed::{Owner, Owners};
 use crate::present::words;
 use crate::present::words::meant;
-use crate::{rollouts, splits};
+use crate::rollouts::{self, Running};
+use crate::splits;
 
 /// A rule is named by its id or by its position. Positions count from 1.
 #[derive(Clone, Debug)]
@@ -68,8 +69,7 @@ pub struct Targeting {
     pub flag: Flag,
     pub policy: Policy,
     pub owners: Owners,
-    /// The control of a running rollout to everyone.
-    pub rollout_control: Option<String>,
+    pub rollout: Option<Running>,
     /// Whether a segment has the flag's key, and so its default salt.
     pub shares_salt: bool,
     /// Where the last edit made a split out of one variant, or added one.
@@ -157,6 +157,7 @@ impl Targeting {
                 )?;
                 match serve {
                     Some(one @ Choice::Variant(_)) => {
+                        self.check_rule(at)?;
                         self.policy.rules[at].serve = self.serve(one)?
                     }
                     Some(Choice::Split(split)) => self.split_rule(at, &split)?,
@@ -176,11 +177,12 @@ impl Targeting {
                 let at = self.find(&rule)?;
                 let owner = self.owners.of_rule(&self.policy.rules[at]);
                 refuse(format!("rule {}", at + 1), owner)?;
+                self.check_rule(at)?;
                 self.policy.rules.remove(at);
             }
             Edit::CopyRule(source) => return self.copy_rule(source),
             Edit::RestoreDefault(default) => {
-                refuse("the default".into(), self.owners.rollout())?;
+                self.check_default()?;
                 self.policy.default = default;
             }
             Edit::Rollout { rule, split } => match self.find_serve(rule.as_deref())? {
@@ -218,7 +220,29 @@ impl Targeting {
     }
 
     fn find(&self, wanted: &str) -> Result<usize, EditError> {
-        find_rule(&self.policy.rules, wanted)
+        let found = find_rule(&self.policy.rules, wanted);
+        match &self.rollout {
+            Some(rollout) if found.is_err() && rollout.adds(wanted, &self.policy.rules) => {
+                Err(rollout.manages(format!("rule {wanted}")))
+            }
+            _ => found,
+        }
+    }
+
+    /// Refuses to change what a rule serves while a rollout decides that, even to what is stored.
+    fn check_rule(&self, at: usize) -> Result<(), EditError> {
+        match &self.rollout {
+            Some(rollout) => rollout.check_rule(&self.policy, at),
+            None => Ok(()),
+        }
+    }
+
+    /// The same for the default.
+    pub(super) fn check_default(&self) -> Result<(), EditError> {
+        match &self.rollout {
+            Some(rollout) if rollout.has_default() => Err(rollout.manages("the default")),
+            _ => Ok(()),
+        }
     }
 
     /// The index of a rule, or `None` for the default, which may be named `default`.
@@ -268,9 +292,7 @@ impl Targeting {
         let general =
             rules.find(|rule| rule.matches_everyone() && self.owners.of_rule(rule).is_none());
         let general = general.map_or(&self.policy.default, |rule| &rule.serve);
-        // At 100% the default has the rollout's variant, and a rollback would not take that out of the new rule.
-        let control = self.rollout_control.clone().map(Serve::Variant);
-        let split = split.completed(control.as_ref().unwrap_or(general), &self.flag)?;
+        let split = split.completed(general, &self.flag)?;
         let nobody = Serve::Variant(self.flag.control_variant().into());
         self.split(&nobody, &split, self.unused_salt())
     }
@@ -287,8 +309,7 @@ impl Targeting {
     /// An experiment may get other weights, which begins a new phase.
     fn split_rule(&mut self, at: usize, split: &Split) -> Result<(), EditError> {
         let rule = &self.policy.rules[at];
-        let rollout = self.owners.of_rule(rule).filter(|owner| owner.is_rollout());
-        refuse(format!("rule {}", at + 1), rollout)?;
+        self.check_rule(at)?;
         self.new_split = rule.serve.variant().map(|_| Some(at));
         self.policy.rules[at].serve = self.split(&rule.serve, split, self.unused_salt())?;
         Ok(())
@@ -300,7 +321,7 @@ impl Targeting {
         split: &Split,
         is_implied: bool,
     ) -> Result<Vec<Warning>, EditError> {
-        refuse("the default".into(), self.owners.rollout())?;
+        self.check_default()?;
         // The flag's own salt is independent, unless a segment has the same.
         let salt = self.unused_salt().filter(|_| self.shares_salt);
         let is_for_everyone = |rule: &Rule| {

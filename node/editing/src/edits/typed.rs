@@ -19,6 +19,7 @@ use super::targeting::{Choice, Edit, Targeting, initial_policy};
 use super::{EditError, copies, invalid, note, notes};
 use crate::managed::Owners;
 use crate::present::words::meant;
+use crate::rollouts::Running;
 use crate::stored;
 
 const EDITS_MAX: usize = 100;
@@ -135,7 +136,7 @@ impl PolicyEdits {
                 )?)
             }
             "restore_default" => {
-                let today: Option<Policy> = stored::document(view, object);
+                let today: Option<Policy> = stored::policy(view, object);
                 Edit::RestoreDefault(
                     today
                         .ok_or_else(|| EditError::Missing(object.clone()))?
@@ -226,12 +227,8 @@ impl PolicyEdits {
             written => Policy::from_json(written)?,
         };
         let flag = flag.under(Some(&policy));
-        let rollout = view
-            .pending_on(object)
-            .find_map(|(_, change)| change.started_rollout());
-        let rollout = rollout.filter(|ramp| ramp.rule.is_none());
         let mut targeting = Targeting {
-            rollout_control: rollout.map(|ramp| ramp.control.clone()),
+            rollout: Running::of(view, object),
             key: object.key().into(),
             flag: flag.clone(),
             owners: Owners::of(view, object, &policy.rules),
@@ -249,8 +246,7 @@ impl PolicyEdits {
         for edit in edits {
             let shares = RuleShare::stored(view, object, &targeting.policy);
             if let Some((edited, environment)) = targeting
-                .edit_share(&shares, &edit)
-                .map_err(|why| why.in_policy(view, object))?
+                .edit_share(&shares, &edit)?
                 .zip(object.environment())
             {
                 let segment = ObjectId::segment(environment.clone(), edited.key);
@@ -268,12 +264,19 @@ impl PolicyEdits {
             notes.extend(
                 targeting
                     .apply(edit)
-                    .map_err(|why| why.in_field("percentages").in_policy(view, object))?,
+                    .map_err(|why| why.in_field("percentages"))?,
             );
             if let Some(place) = targeting.new_split.take() {
                 notes.extend(layout.inherit(&before, &mut targeting.policy, place));
             }
             values.insert(object.clone(), targeting.policy.to_json_like(written));
+        }
+        // A change of all its conditions can make the rule of a rollout another rule.
+        if let Some(rollout) = &targeting.rollout
+            && base.is_none()
+            && rollout.lapses_with(Some(&targeting.policy))
+        {
+            return Err(rollout.manages("a rule that this would replace"));
         }
         if is_placeholder && base.is_none() {
             notes.extend(notes::of_placeholder(&flag, &targeting.policy));

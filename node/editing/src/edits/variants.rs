@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::{EditError, invalid};
 use crate::caller::Caller;
-use crate::managed::Owners;
-use crate::stored::document;
+use crate::managed::{self, Owners};
+use crate::stored::{self, document};
 
 /// Refuses a flag's new definition if it lacks a variant that is in such use.
 pub(super) fn check_draft(
@@ -68,7 +68,7 @@ pub(super) fn name_all_users(
         // I12
         if !is_covered
             && caller.may_see(&id)
-            && let Some(policy) = document(view, &id)
+            && let Some(policy) = stored::policy(view, &id)
             && let Some(variant) = removed.find(|variant| names(&policy, variant))
         {
             users.push(format!("{prefix}it serves {variant}"));
@@ -78,15 +78,20 @@ pub(super) fn name_all_users(
 
 /// What uses a variant in one environment, and the verb that ends it.
 fn user_of(view: &Machine, object: &ObjectId, variant: &str) -> Option<(String, &'static str)> {
-    let policy: Option<Policy> = document(view, object);
+    if let Some((_, change)) = view.running_rollout(object)
+        && let Some(ramp) = &change.rollout
+        && (ramp.variant == variant || ramp.control == variant)
+    {
+        return Some((managed::rollout(view, object)?.to_string(), "cancel"));
+    }
+    let policy = stored::policy(view, object);
     let is_default = |policy: &Policy| policy.default.variants().any(|one| one == variant);
     if let Some(policy) = &policy {
         let owners = Owners::of(view, object, &policy.rules);
         let rules = policy.rules.iter();
         let mut serving = rules.filter(|rule| rule.serve.variants().any(|one| one == variant));
         if let Some(owner) = serving.find_map(|rule| owners.of_rule(rule)) {
-            let remedy = if owner.is_rollout() { "cancel" } else { "stop" };
-            return Some((owner.to_string(), remedy));
+            return Some((owner.to_string(), "stop"));
         }
     }
     let (key, _) = view.pending_on(object).find(|(_, change)| {

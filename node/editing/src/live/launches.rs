@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pennon_evaluator::document::{Clause, Document, Policy, Rule, Segment};
+use pennon_evaluator::document::{Clause, Document, Rule, Segment};
 use pennon_evaluator::{NOW, Op};
 use pennon_raft_store::command::{CompiledChange, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -60,9 +60,9 @@ fn of_policy(
     object: &ObjectId,
     now_ms: u64,
 ) -> Option<(u64, Value)> {
-    let mut policy: Policy = stored::document(after, object)?;
+    let mut policy = stored::served_policy(after, object)?;
     // Enabling a flag launches all of its rules.
-    let served = stored::document::<Policy>(before, object).filter(|old| old.enabled);
+    let served = stored::served_policy(before, object).filter(|old| old.enabled);
     let served = served.map_or(Vec::new(), |old| old.rules);
     let is_served = |rule: &Rule| {
         served

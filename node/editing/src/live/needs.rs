@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_evaluator::document::{Clause, Policy, Rollout, Share};
+use pennon_evaluator::document::{Clause, Rollout, Share};
 use pennon_evaluator::{EnvironmentKey, SUBJECT_KEY};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -54,7 +54,7 @@ pub(super) fn added(
 ) -> BTreeMap<String, AttributeNeed> {
     let [before, after] = views.map(|view| {
         let inputs = stored::inputs(view, environment, flag);
-        let own = stored::document::<Policy>(view, &ObjectId::policy(environment.clone(), flag));
+        let own = stored::served_policy(view, &ObjectId::policy(environment.clone(), flag));
         let is_enabled = own.is_some_and(|policy| policy.enabled);
         Vec::from_iter(
             inputs
@@ -100,8 +100,7 @@ fn uses_in(view: &Machine, object: &ObjectId, flag: &str) -> Vec<(AttributeUse, 
             uses.extend(own.map(|one| (one, format!("segment {}", object.key()))));
         }
     } else if object.kind() == Kind::Policy
-        && let Some(policy) =
-            stored::document::<Policy>(view, object).filter(|policy| policy.enabled)
+        && let Some(policy) = stored::served_policy(view, object).filter(|policy| policy.enabled)
     {
         let place = |index: Option<usize>| match index {
             _ if object.key() != flag => format!("flag {}", object.key()),

@@ -47,7 +47,7 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
     let object = ObjectId::policy(versions.environment.clone(), entry.flag.as_str());
     let [old, new] = versions.views.map(|view| {
         let flag = stored::flag_of(view, &object).filter(|flag| !flag.archived);
-        flag.zip(stored::document::<Policy>(view, &object))
+        flag.zip(stored::served_policy(view, &object))
     });
     let was_on = old.as_ref().is_some_and(|(_, policy)| policy.enabled);
     let is_on = new.as_ref().is_some_and(|(_, policy)| policy.enabled);

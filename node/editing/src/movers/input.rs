@@ -85,7 +85,7 @@ impl Input {
         let object = ObjectId::policy(versions.environment.clone(), key.key());
         let policies = versions
             .views
-            .map(|view| stored::document::<Policy>(view, &object));
+            .map(|view| stored::served_policy(view, &object));
         for policy in policies.iter().flatten() {
             self.prerequisites.extend(
                 policy

@@ -17,6 +17,7 @@ use super::words::{self, name};
 use super::{status, title};
 use crate::caller::Caller;
 use crate::managed::{Owner, Owners};
+use crate::rollouts::Running;
 use crate::stored::{self, document};
 
 /// Describes the flag of the policy `object`, which need not exist. `None` for an unknown flag.
@@ -29,10 +30,11 @@ pub fn describe(
 ) -> Option<FlagDescription> {
     let definition = ObjectId::flag(object.key());
     let flag: Flag = document(view, &definition)?;
-    let stored: Option<Policy> = document(view, object);
-    let enabled = stored.as_ref().map(|policy| policy.enabled);
-    let status = status::of(view, object, &flag, stored.as_ref());
-    let policy = stored.unwrap_or_else(|| Policy::serving(flag.on_variant(), false));
+    let served = stored::served_policy(view, object);
+    let rollout = Running::of(view, object);
+    let enabled = served.as_ref().map(|policy| policy.enabled);
+    let status = status::of(view, object, &flag, served.as_ref());
+    let policy = served.unwrap_or_else(|| Policy::serving(flag.on_variant(), false));
     let policy = words::labelled(Some(&flag), policy);
     let owners = Owners::of(view, object, &policy.rules);
     let state = match enabled {
@@ -70,7 +72,7 @@ pub fn describe(
     let rules = policy.rules.iter().enumerate().take_while(|_| detailed);
     let shares = RuleShare::stored(view, object, &policy);
     let rules = rules.map(|(at, one)| {
-        let mut described = rule(at, one, &owners);
+        let mut described = rule(at, one, &owners, rollout.as_ref());
         described.serves += &words::split_by(&one.serve);
         if let Some(share) = shares.iter().find(|share| share.rule == at) {
             described.condition += &format!(" ({}% of subjects)", words::rounded(share.percent()));
@@ -92,12 +94,14 @@ pub fn describe(
         state: state.into(),
         enabled,
         kill_switch: view.kill_switch(object).map(|record| record.to_string()),
-        summary: summary(&policy, &owners, &shares, enabled.is_some()),
+        summary: summary(&policy, rollout.as_ref(), &shares, enabled.is_some()),
         activity: activity.collect(),
         rules: rules.collect(),
         bucket_by: detailed
             .then(|| crate::splits::shared_attribute(&policy))
             .flatten(),
+        served_policy: (detailed && rollout.is_some()).then(|| stored::served_value(view, object)),
+        default_rollout: rollout.filter(Running::has_default).map(|one| one.key),
         dependents: detailed.then(|| dependents(view, caller, object)),
         default
     }))
@@ -171,32 +175,36 @@ fn activity(
     })
 }
 
-fn rule(at: usize, rule: &Rule, owners: &Owners) -> RuleDescription {
+fn rule(at: usize, rule: &Rule, owners: &Owners, rollout: Option<&Running>) -> RuleDescription {
     let mut described = build!(RuleDescription {
         id: rule.name(at),
         condition: words::condition(&rule.when),
         serves: words::serve(&rule.serve)
     });
-    match owners.of_rule(rule) {
-        Some(Owner::Rollout { key, .. }) => {
-            described.rollout = Some(key.clone());
-            // The other subjects get the control, whether or not the guard measures them.
-            let shares = words::shares(&rule.serve);
-            let shown = if words::is_variant_first(rule) {
-                1
-            } else {
-                shares.len()
-            };
-            described.serves = shares[..shown].join(" / ");
-        }
-        Some(Owner::Experiment { key }) => described.experiment = Some(key.clone()),
-        None => {}
+    if let Some(Owner::Experiment { key }) = owners.of_rule(rule) {
+        described.experiment = Some(key.clone());
+    }
+    if let Some(rollout) = rollout.filter(|rollout| rollout.serves_in(at, rule)) {
+        described.rollout = Some(rollout.key.clone());
+        // The other subjects get the control, whether or not the guard measures them.
+        let shares = words::shares(&rule.serve);
+        let shown = if words::is_variant_first(rule) {
+            1
+        } else {
+            shares.len()
+        };
+        described.serves = shares[..shown].join(" / ");
     }
     described
 }
 
 /// `2 rules, 5% on, else off`. A rule without clauses is spelled out, since it concerns all subjects.
-fn summary(policy: &Policy, owners: &Owners, shares: &[RuleShare], exists: bool) -> String {
+fn summary(
+    policy: &Policy,
+    rollout: Option<&Running>,
+    shares: &[RuleShare],
+    exists: bool,
+) -> String {
     if !exists {
         return format!(
             "no targeting; enabling serves {}",
@@ -205,8 +213,7 @@ fn summary(policy: &Policy, owners: &Owners, shares: &[RuleShare], exists: bool)
     }
     let end = policy.rules.iter().position(Rule::matches_everyone);
     let reached = &policy.rules[..end.unwrap_or(policy.rules.len())];
-    let (general, targeted): (Vec<_>, Vec<_>) =
-        reached.iter().partition(|rule| rule.when.is_empty());
+    let targeted = Vec::from_iter(reached.iter().filter(|rule| !rule.when.is_empty()));
     let is_general = |one: &&RuleShare| one.is_general && one.rule < reached.len();
     let shares = Vec::from_iter(shares.iter().filter(is_general));
     let counts = [
@@ -226,7 +233,11 @@ fn summary(policy: &Policy, owners: &Owners, shares: &[RuleShare], exists: bool)
     let share =
         |one: &RuleShare| format!("{}% {}", words::rounded(one.percent()), name(&one.variant));
     parts.extend(shares.into_iter().map(share));
-    parts.extend(general.into_iter().map(|one| rule(0, one, owners).serves));
+    for (at, one) in reached.iter().enumerate() {
+        if one.when.is_empty() {
+            parts.push(rule(at, one, &Owners::default(), rollout).serves);
+        }
+    }
     let rest = words::serve(end.map_or(&policy.default, |at| &policy.rules[at].serve));
     match parts.is_empty() {
         true => rest,
@@ -264,6 +275,9 @@ fn progress(flag: &Flag, change: &PendingChange, what: &str) -> String {
             PendingState::Lapsed => return format!("Lapsed: rollout of {variant} at {step}"),
             _ if change.blind.is_some() => ", and its guard is blind".into(),
             PendingState::Active if change.held.is_none() => String::new(),
+            PendingState::Active if change.is_held_for_upgrade() => {
+                ", waiting for the upgrade".into()
+            }
             PendingState::Active if change.is_idle => ", waiting".into(),
             PendingState::Active => ", waiting for its guard".into(),
             _ => format!(", {state}"),
@@ -271,6 +285,9 @@ fn progress(flag: &Flag, change: &PendingChange, what: &str) -> String {
         return format!("Rolling out {variant}: {step}{hindrance}");
     }
     match change.state {
+        PendingState::Active if change.is_held_for_upgrade() => {
+            format!("Waiting for the upgrade: {what}")
+        }
         PendingState::Active if change.held.is_some() => format!("Waiting for its guard: {what}"),
         PendingState::Active if change.at_ms.is_none() => {
             format!("Due, but not applied yet: {what}")
@@ -290,7 +307,7 @@ pub fn compare(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> Vec
             Outline::with_flag(
                 stored::flag_of(view, id).as_ref(),
                 id.kind(),
-                &stored::value(view, id),
+                &stored::served_value(view, id),
             )
         });
         let mut lines = old.diff(&new);

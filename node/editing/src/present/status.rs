@@ -5,11 +5,11 @@ use pennon_evaluator::document::{Flag, FlagType, Policy, Prerequisite};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{RuleShare, unreached};
+use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::audience::Audience;
-use super::title::is_rollback;
 use super::words::{name, names, rounded};
-use crate::stored::document;
+use crate::stored::{document, served_policy};
 
 fn status(code: &str, text: impl Into<String>) -> AudienceStatus {
     build!(AudienceStatus {
@@ -31,15 +31,34 @@ pub(crate) fn of(
         return status("unconfigured", "Not set up");
     };
     let now = of_policy(view, object, flag, policy);
-    if !view
-        .object(object)
-        .is_some_and(|found| is_rollback(view, object, found.version))
-    {
+    if !is_rolled_back(view, object) {
         return now;
     }
     match now.code.as_str() {
         "nobody" | "turned_off" => status("rolled_back", "Rolled back"),
         _ => status("rolled_back", format!("Rolled back to {}", now.text)),
+    }
+}
+
+/// Whether the latest change of what a policy serves took a rollout back. A kill switch also cancels a rollout.
+fn is_rolled_back(view: &Machine, policy: &ObjectId) -> bool {
+    let (Some(found), None) = (view.object(policy), view.running_rollout(policy)) else {
+        return false;
+    };
+    let latest = view.rollouts_of(policy).filter_map(|(_, key)| {
+        let record = view.object(&ObjectId::pending(key))?;
+        // Most policies were written since, which spares the parser.
+        (record.version >= found.version).then(|| PendingChange::parse(&record.value).ok())?
+    });
+    let Some(rollout) = latest.max_by_key(PendingChange::ended) else {
+        return false;
+    };
+    if rollout.ended() < Some(found.version.get()) || rollout.latest("lapsed").is_some() {
+        return false;
+    }
+    match rollout.state {
+        PendingState::Cancelled => view.kill_switch(policy).is_none(),
+        state => state == PendingState::RolledBack,
     }
 }
 
@@ -75,7 +94,7 @@ pub(crate) fn holds_for_all(view: &Machine, dependent: &ObjectId, needed: &Prere
     let flag: Option<Flag> = document(view, &ObjectId::flag(key.clone()));
     let policy: Option<Policy> = dependent
         .environment()
-        .and_then(|one| document(view, &ObjectId::policy(one.clone(), key)));
+        .and_then(|one| served_policy(view, &ObjectId::policy(one.clone(), key)));
     match flag.zip(policy) {
         Some((flag, policy)) if policy.enabled && !flag.archived => {
             let is_accepted = |variant| needed.variants.iter().any(|one| one == variant);

@@ -113,14 +113,6 @@ fn rollout_events<'a>(
     })
 }
 
-/// Whether a policy was written at this version to take a rollout back. A kill switch also cancels a rollout.
-pub(super) fn is_rollback(view: &Machine, policy: &ObjectId, version: Version) -> bool {
-    rollout_events(view, policy, version).any(|(_, event)| match event.event.as_str() {
-        "cancelled" => view.kill_switch(policy).is_none(),
-        name => name == "rolled_back",
-    })
-}
-
 /// The state of a pending change in words.
 pub fn outcome(change: &PendingChange) -> String {
     let is_author = |actor: &str| change.authors.iter().any(|author| author.actor == actor);

@@ -9,7 +9,7 @@ use pennon_evaluator::{Code, MemberAction, MemberEdit};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{
-    Clash, Lifted, Operation, RequestedWrite, clashes, expected_effects,
+    Clash, Lifted, Operation, RequestedWrite, clashes, expected_effects, step_writes,
 };
 use pennon_raft_store::values::{
     PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp,
@@ -71,24 +71,39 @@ impl Review<'_> {
         if change.step > 0 || !change.state.is_open() || self.keeps() {
             return Default::default();
         }
-        let earlier = effects
-            .iter()
-            .filter(|(policy, effect)| effect.before != stored::value(self.view, policy));
-        let earlier = earlier.map(|(policy, effect)| {
-            let operation = match &effect.before {
-                Value::Null => Operation::Delete,
-                value => Operation::Put(value.to_string().into()),
+        // A shortcut shows the policy with the current step, and nothing precedes it.
+        let is_other = |policy: &ObjectId, effect: &PendingEffect| match &change.rollout {
+            _ if change.shortcut.is_some() => false,
+            Some(_) => effect.before != stored::served_value(self.view, policy),
+            None => effect.before != stored::value(self.view, policy),
+        };
+        let mut earlier = Vec::new();
+        let mut own = Vec::new();
+        for (write, object) in change.writes.iter().zip(change.objects()) {
+            let effect = effects.get(&object);
+            let at_turn = effect.filter(|effect| is_other(&object, effect));
+            if let Some(effect) = at_turn {
+                let operation = match &effect.before {
+                    Value::Null => Operation::Delete,
+                    value => Operation::Put(value.to_string().into()),
+                };
+                earlier.push(RequestedWrite::new(
+                    object.clone(),
+                    operation,
+                    Expected::Any,
+                ));
+            }
+            if change.rollout.is_none() && change.shortcut.is_none() {
+                own.extend(write.asked(effect.map_or(&write.value, |effect| &effect.after)));
+                continue;
+            }
+            let current = match at_turn {
+                Some(effect) => effect.before.clone(),
+                None => stored::value(self.view, &object),
             };
-            RequestedWrite::new(policy.clone(), operation, Expected::Any)
-        });
-        let own = change.writes.iter().filter_map(|write| {
-            write.asked(
-                effects
-                    .get(&write.object()?)
-                    .map_or(&write.value, |effect| &effect.after),
-            )
-        });
-        [earlier.collect(), own.collect()]
+            own.extend(step_writes(self.view, self.key, change, &current).unwrap_or_default());
+        }
+        [earlier, own]
     }
 
     /// Of a paused or suspended change: how what it would do differs from what it showed.
@@ -277,7 +292,7 @@ impl Review<'_> {
             one == ramp.variant
         });
         if let Some(flag) = stored::document::<Flag>(self.view, &policy.sibling(Kind::Flag)) {
-            let flag = flag.under(stored::document(self.view, &policy).as_ref());
+            let flag = flag.under(stored::policy(self.view, &policy).as_ref());
             found.extend(served::off_variant_raised(&flag, &ramp.variant));
         }
         found

@@ -12,7 +12,7 @@ use pennon_raft_store::values::{
 
 use crate::present::words::label;
 
-fn duration(seconds: u32) -> String {
+fn duration(seconds: impl Into<u64>) -> String {
     humantime::format_duration(Duration::from_secs(seconds.into())).to_string()
 }
 
@@ -31,8 +31,14 @@ pub fn plan(
         "Serve {} instead of {} to {steps}{by}, one step every {}",
         label(flag, &ramp.variant),
         label(flag, &ramp.control),
-        duration(ramp.every_seconds)
+        duration(ramp.step_seconds(false))
     )];
+    if ramp.step_seconds(false) > u64::from(ramp.every_seconds) {
+        lines.push(format!(
+            "A step lasts longer than {}, so that no query has samples from before it",
+            duration(ramp.every_seconds)
+        ));
+    }
     lines.extend(ramp.canary.map(|count| {
         let hosts = match count {
             _ if ramp.canary_each => "host of each service",

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::caller::Caller;
 use crate::lapses;
 use crate::managed::{self, Owners};
-use crate::stored::{document, segments_named};
+use crate::stored::{self, document, segments_named};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -86,7 +86,7 @@ fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
         return Vec::new();
     };
     let users = view.users_of(environment, &key).filter(|user| {
-        let user = document::<Policy>(view, &ObjectId::policy(environment.clone(), user.key()));
+        let user = stored::policy(view, &ObjectId::policy(environment.clone(), user.key()));
         let mut prerequisites = user
             .iter()
             .filter(|user| user.enabled)
@@ -127,12 +127,12 @@ fn inherited(
         }
         found
     };
-    let old = dependencies(document(view, object));
+    let old = dependencies(stored::policy(view, object));
     let mut new = &dependencies(Policy::parse(text).ok()) - &old;
     let mut unvisited = Vec::from_iter(new.iter().cloned());
     while let Some(used) = unvisited.pop() {
         let below = match used.kind() {
-            Kind::Policy => dependencies(document(view, &used)),
+            Kind::Policy => dependencies(stored::policy(view, &used)),
             _ => {
                 let named = view
                     .object(&used)
@@ -185,10 +185,8 @@ fn altered_experiments(before: &Machine, write: &RequestedWrite) -> Vec<Warning>
         }
         _ => None,
     };
-    // A rollout lapses, which has its own warning.
     let owners = Owners::of(before, object, &current.rules);
-    let experiments = owners.0.iter().filter(|owner| !owner.is_rollout());
-    let warnings = experiments.filter_map(|owner| {
+    let warnings = owners.0.iter().filter_map(|owner| {
         let mut warning = managed::altered(owner, &current, after.as_ref()?)?;
         warning.message = format!("{object}: {}", warning.message);
         Some(warning)
@@ -205,7 +203,7 @@ fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
         let may_have_rule = write.object.kind() == Kind::Policy && text.contains("rollout-");
         let restored = may_have_rule.then(|| Policy::parse(text).ok())??;
         let current =
-            document::<Policy>(before, &write.object).map_or(Vec::new(), |policy| policy.rules);
+            stored::policy(before, &write.object).map_or(Vec::new(), |policy| policy.rules);
         let mut new = restored.rules.iter().filter(|rule| !current.contains(rule));
         new.any(Ramp::has_written).then(|| {
             warning(format!(

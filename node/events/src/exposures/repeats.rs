@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use pennon_analysis::query::SKEW_MS;
 use pennon_analysis::sums::DAY_MS;
 use pennon_editing::{managed, stored};
-use pennon_evaluator::document::Policy;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::Machine;
@@ -154,7 +153,7 @@ fn has_phase_per_step(view: &Machine, experiment: &ObjectId, config: &Experiment
     if rollouts.any(|(_, change)| change.experiment_name(true) == experiment.key()) {
         return false;
     }
-    let rules = stored::document::<Policy>(view, &policy).map_or(Vec::new(), |one| one.rules);
+    let rules = stored::served_policy(view, &policy).map_or(Vec::new(), |one| one.rules);
     let mut used = rules.iter().filter_map(|rule| rule.experiment());
     used.any(|one| one.key.as_str() == experiment.key() && one.layer.is_none())
 }

@@ -39,7 +39,7 @@ fn stored_exposures(store: &Exposures, environment: &str, experiment: &str) -> u
 fn recording_time(ramp: &Ramp, from: usize) -> Duration {
     let steps = ramp.steps.iter().skip(from);
     let splits = steps.filter(|percent| **percent > 0.0 && **percent < 100.0);
-    Duration::from_secs(u64::from(ramp.every_seconds) * splits.count() as u64)
+    Duration::from_secs(ramp.step_seconds(false) * splits.count() as u64)
 }
 
 /// The exposures per second of a new guard, from the rates of its flag and of an experiment.

@@ -48,6 +48,7 @@ pub(crate) mod restarts;
 pub(crate) mod results;
 pub(crate) mod results_cache;
 pub(crate) mod results_job;
+pub(crate) mod served_history;
 
 /// A facade over a node's services, none of which depends on it.
 pub struct Core {

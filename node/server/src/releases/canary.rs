@@ -13,8 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_editing::stored::document;
-use pennon_evaluator::document::Policy;
+use pennon_editing::stored::served_policy;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::unreached;
@@ -45,7 +44,7 @@ async fn judge_now(
 ) -> Option<CanaryVerdict> {
     let (ramp, canary) = change.rollout.as_ref().zip(change.canary.as_ref())?;
     let policy = change.objects().next()?;
-    let is_enabled = document::<Policy>(view, &policy).is_some_and(|policy| policy.enabled);
+    let is_enabled = served_policy(view, &policy).is_some_and(|policy| policy.enabled);
     if !is_enabled || unreached(view, &policy).is_some() {
         return Some(CanaryVerdict::Unsure("no subject gets the flag".into()));
     }

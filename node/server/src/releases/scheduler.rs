@@ -10,6 +10,7 @@ use pennon_cluster::auth::Caller;
 use pennon_cluster::store::writer::Written;
 use pennon_evaluator::{Token, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Approval, Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::Leader;
@@ -44,6 +45,7 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
             view.pending(key)
                 .is_some_and(|change| is_watched(change, now_ms))
         });
+        split_rollouts(&core, &view).await;
         for (key, change) in view.unfinished() {
             if is_watched(change, now_ms) {
                 let start = || {
@@ -77,6 +79,22 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
     }
 }
 
+/// Once the upgrade has finished, moves the steps of the previous release's rollouts out of their policies.
+async fn split_rollouts(core: &Core, view: &Machine) {
+    if view.level() < FEATURE_LEVEL {
+        return;
+    }
+    for (key, change) in view.unfinished() {
+        let is_running = change.state.is_open() && change.started_rollout().is_some();
+        if is_running
+            && change.overlaid_since.is_none()
+            && let Some(entry) = Entry::read(view, key)
+        {
+            entry.act(core, PendingAction::Split).await;
+        }
+    }
+}
+
 /// What to do with a change that is due. One with a loss that its author has not accepted is held, and checked again if `rechecks`.
 async fn action_for(
     core: &Core,
@@ -87,11 +105,16 @@ async fn action_for(
     if change.is_missed(change.due_ms, now_ms) {
         return Some(PendingAction::Miss);
     }
-    let is_held = change.held.is_some() && change.rollout.is_none();
+    let view = core.view();
+    if view.awaits_upgrade(change) {
+        let hold = PendingAction::Hold(PendingChange::AWAITS_UPGRADE.into());
+        return (!change.is_held_for_upgrade()).then_some(hold);
+    }
+    let is_held =
+        change.held.is_some() && change.rollout.is_none() && !change.is_held_for_upgrade();
     if is_held && !rechecks {
         return None;
     }
-    let view = core.view();
     let writes = losses::writes_of(&view, change);
     let found = losses::assess(core, &view, &Caller::Operator, &writes).await;
     let accepted = Accepted::by(change);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use pennon_editing::stored;
 use pennon_evaluator::Version;
-use pennon_evaluator::document::Policy;
 use pennon_fleet::streams::delivery::environments_of;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::unreached;
@@ -35,6 +34,7 @@ struct Moment {
     is_enabled: bool,
     /// Why no subject gets the flag, apart from its switch.
     unreached: Option<String>,
+    awaits_upgrade: bool,
 }
 
 /// Turns a failure into harm once it has repeated often enough. Only a healthy answer ends a series of failures.
@@ -135,6 +135,10 @@ fn decide(
     if !moment.is_due && !canary_waits {
         return None;
     }
+    if moment.awaits_upgrade && idle.is_none() && !canary_waits {
+        let hold = PendingAction::Hold(PendingChange::AWAITS_UPGRADE.into());
+        return (!change.is_held_for_upgrade()).then_some(hold);
+    }
     // Before the first step, the variant's series do not exist.
     let is_fine =
         |verdict| matches!(verdict, Safe | Skipped | Running) || verdict == NoData && !is_started;
@@ -158,7 +162,7 @@ fn decide(
         true => PendingAction::AwaitImport,
         false => PendingAction::Hold,
     };
-    if is_import_alone != change.awaits_import() {
+    if is_import_alone != change.awaits_import() || change.is_held_for_upgrade() {
         return Some(wait(why));
     }
     // A canary can be held from the start of its step, or from a resume.
@@ -184,12 +188,13 @@ impl Moment {
         let object = entry.change.objects().next();
         let policy = object
             .as_ref()
-            .and_then(|id| stored::document::<Policy>(view, id));
+            .and_then(|id| stored::served_policy(view, id));
         Self {
             now_ms,
             updated_ms: entry.updated_ms,
             is_due,
             is_enabled: policy.is_some_and(|policy| policy.enabled),
+            awaits_upgrade: view.awaits_upgrade(&entry.change),
             unreached: object.and_then(|id| unreached(view, &id)),
         }
     }
@@ -221,7 +226,8 @@ async fn follow_guards(core: Arc<Core>, integrations: Arc<Integrations>, key: Ar
             waiting = (change.due_ms, Instant::now());
         }
         // The monotonic clock ends the wait if the wall clock was set back.
-        let has_waited = change.step > 0 && waiting.1.elapsed() >= every;
+        let has_waited =
+            change.step > 0 && waiting.1.elapsed() >= Duration::from_millis(change.step_ms());
         let is_due =
             change.state == PendingState::Active && (change.due_ms <= now_ms || has_waited);
         if change.awaits_receipt() {
@@ -347,6 +353,7 @@ mod tests {
             is_due: now_ms >= HOUR_MS,
             is_enabled: change.step > 0,
             unreached: None,
+            awaits_upgrade: false,
         };
         let action = decide(
             change,

@@ -86,7 +86,7 @@ Examples:
 
 Replaces all configuration except tokens, autopilot, webhooks and pending changes, and deletes
 objects that are not in the backup. It keeps kill switches, newer environments and longer
-retentions, shows no hidden flag, and names each of these.
+retentions, shows no hidden flag, cancels the rollouts that began later, and names each of these.
 Up to 10,000 changes or 15 MiB are restored atomically; more need several change sets, which the
 preview says. The previous values remain in the history.
 A restore cannot be scheduled or approved, so --at and --request-approval are refused.")]
@@ -94,8 +94,7 @@ pub(crate) struct RestoreCommand {
     /// Backup file
     file: PathBuf,
 
-    /// Also bring back the rules of rollouts that have moved on or ended
-    #[arg(long)]
+    #[arg(long, hide = true)]
     force: bool,
 
     #[command(flatten)]
@@ -261,10 +260,10 @@ pub(crate) async fn restore(command: RestoreCommand, context: CliContext) -> Res
     });
     let wanted = wanted.map(|(id, _)| {
         let mut item = json!(named(id));
-        item["value"] = stored::value(machine, id);
+        item["value"] = backed_up(machine, id);
         Compact::of(&item)
     });
-    let restore = ops::Restore::of(&Vec::from_iter(wanted)).force(command.force.then_some(true));
+    let restore = ops::Restore::of(&Vec::from_iter(wanted));
     let restore = command.why.accepting(restore);
     check_quorum(&context).await?;
     let backup_version = own_version(&context, machine).await?;
@@ -303,6 +302,17 @@ pub(crate) async fn restore(command: RestoreCommand, context: CliContext) -> Res
     delivery::report(&context, restored.delivery)
 }
 
+/// The value of an object in a backup. Up to release 0.7.0, a policy had the step of its rollout, which must not come back.
+fn backed_up(backup: &Machine, object: &ObjectId) -> Value {
+    if backup.has_step_in(object)
+        && let Some(text) = backup.stored_policy(object)
+        && let Ok(value) = text.parse()
+    {
+        return value;
+    }
+    stored::value(backup, object)
+}
+
 /// A restore, with the node's latest plan for it.
 struct Restore<'a> {
     backup: &'a Machine,
@@ -324,7 +334,7 @@ impl Restore<'_> {
             before: self.current.get(object).cloned(),
             after: (one.op != "delete").then(|| match &one.value {
                 Some(adapted) => Compact::of(adapted),
-                None => stored::value(self.backup, object).into(),
+                None => backed_up(self.backup, object).into(),
             }),
         });
         ChangeSets::new(writes.collect()).of_backup(self.backup_version)

@@ -325,7 +325,7 @@ impl System for Memory {
             events: 1_000_000,
             days: 90,
         };
-        restore::adapt(&self.machine, &mut wanted, false, limits, &|_| None);
+        restore::adapt(&self.machine, &mut wanted, None, limits, &|_| None);
         let mut writes = Vec::from_iter(
             differences(&self.machine, &wanted)
                 .iter()

@@ -75,18 +75,13 @@ impl<'a> Item<'a> {
 
     /// Whether it may be an edit of an item of the base that was not recognized. A rule that tests other attributes, or
     /// has another id and other values, is a new one.
-    fn may_rewrite(&self, old: &Self, base: &[Self]) -> bool {
+    fn may_rewrite(&self, old: &Self) -> bool {
         let Some((new, was)) = self.rule.as_ref().zip(old.rule.as_ref()) else {
             return !self.is_identified;
         };
         let is_tested = |a: &Clause| was.when.iter().any(|b| a.attribute == b.attribute);
         let is_related = match self.id().and(old.id()) {
             Some(_) if new.when == was.when => true,
-            // A rollout renames the rule that it borrows, so only the conditions of another rule show that it is that one.
-            Some(_) if is_borrowed(new) || is_borrowed(was) => {
-                let mut others = base.iter().filter_map(|item| item.rule.as_ref());
-                others.all(|other| other.when != new.when)
-            }
             Some(_) => share_values(new, was),
             None => new.when.is_empty() || was.when.is_empty() || new.when.iter().any(is_tested),
         };
@@ -102,11 +97,6 @@ impl<'a> Item<'a> {
         self.comparable(other)
             .is_some_and(|(one, other)| one.serve == other.serve && share_values(one, other))
     }
-}
-
-/// Whether it is the rule of a rollout within one audience.
-fn is_borrowed(rule: &Rule) -> bool {
-    Ramp::has_written(rule) && !rule.when.is_empty()
 }
 
 /// Whether two rules share a value for every attribute that both test. A rule for another country may be a new rule,
@@ -179,11 +169,30 @@ fn align<'a>(base: &[Item<'a>], values: &'a [Value]) -> Vec<Item<'a>> {
     side
 }
 
+/// The index that a rule of `base` has among `edited`, if it is still there.
+pub fn find_rule(base: &[Rule], index: usize, edited: &[Rule]) -> Option<usize> {
+    let rule = base.get(index)?;
+    if edited.get(index) == Some(rule) {
+        return Some(index);
+    }
+    if base.len().max(edited.len()) > ITEMS_MAX {
+        return edited.iter().position(|other| other == rule);
+    }
+    let [old, new] = [base, edited].map(|rules| Vec::from_iter(rules.iter().map(Rule::to_json)));
+    let old = Vec::from_iter(old.iter().map(Item::new));
+    let new = align(&old, &new);
+    let is_same = |item: &Item<'_>| item.is_identified && item.origin == Some(index);
+    // Failing that, the one new rule that may be an edit of it.
+    new.iter().position(is_same).or_else(|| {
+        let mut edits = (0..new.len()).filter(|at| new[*at].may_rewrite(&old[index]));
+        edits.next().filter(|_| edits.next().is_none())
+    })
+}
+
 /// A new rule that stands in the place of one that the other side removes is an addition, and no conflict.
 fn release_places(base: &[Item<'_>], side: &mut [Item<'_>], other: &[Item<'_>]) {
     for item in side.iter_mut().filter(|item| !item.is_identified) {
-        let stays =
-            |at: &usize| item.may_rewrite(&base[*at], base) || position(other, *at).is_some();
+        let stays = |at: &usize| item.may_rewrite(&base[*at]) || position(other, *at).is_some();
         item.origin = item.origin.filter(stays);
     }
 }
@@ -199,7 +208,7 @@ fn merge_item(base: &[Item<'_>], origin: usize, sides: [&[Item<'_>]; 2]) -> Opti
             if sides
                 .into_iter()
                 .flatten()
-                .any(|item| item.may_rewrite(old, base)) =>
+                .any(|item| item.may_rewrite(old)) =>
         {
             None
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pennon_evaluator::document::{Document, Flag, Policy};
+use pennon_evaluator::document::{Document, Flag, Policy, Serve};
 use pennon_evaluator::{EnvironmentKey, Fault};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,6 @@ use super::{
 use crate::legacy::pending::{Generation, is_override_by_timeline};
 use crate::model::command::{Expected, Kind, ObjectId};
 use crate::model::course::Course;
-use crate::model::course::ending::TakenBack;
 use crate::model::request::{Operation, RequestedWrite};
 
 /// A change that is later than this needs a new decision, unless it only disables flags.
@@ -66,9 +65,16 @@ pub struct PendingChange {
     /// cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_attribute: bool,
-    /// Whether a rule that its rollout has borrowed stays managed at 100%, until the rollout ends. The cluster sets it.
+    /// Only release 0.7.0 reads it. The cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub names_last_step: bool,
+    /// The version from which the steps of its rollout are in an overlay. Up to release 0.7.0 they were in the policy. Needs
+    /// feature level 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overlaid_since: Option<u64>,
+    /// A split that was scheduled before its rollout, whose buckets that takes. The cluster sets it from feature level 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduled_split: Option<Value>,
     /// The hosts and services of its canary, once it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
@@ -290,6 +296,8 @@ pub enum PendingAction {
     AwaitImport(String),
     /// Takes subjects out of a scheduled removal of targets.
     Spare(SparedTargets),
+    /// Moves the step of an earlier release's rollout out of its policy, into an overlay.
+    Split,
 }
 
 /// The subjects who keep their individual target.
@@ -366,6 +374,9 @@ impl PendingState {
 impl PendingChange {
     /// The actor of the leader's own writes.
     pub const SCHEDULER: &str = "scheduler";
+    /// Why a change is held while it [awaits the upgrade](crate::machine::Machine::awaits_upgrade).
+    pub const AWAITS_UPGRADE: &str = "it waits for the upgrade to finish; \
+        upgrade every node, and remove --max-feature-level";
 
     /// The stored text, without the copy that `json!` would make.
     pub(crate) fn to_text(&self) -> Arc<str> {
@@ -414,6 +425,7 @@ impl PendingChange {
 
     pub(crate) fn course(&self) -> Option<Course<'_>> {
         let serving = self.canary.as_ref().filter(|canary| canary.is_serving);
+        let scheduled_split = self.scheduled_split.as_ref();
         Some(Course {
             hosts: serving.map_or(&[], |canary| &canary.hosts),
             canary_experiment: serving
@@ -423,34 +435,41 @@ impl PendingChange {
             name: self.rule_name(),
             generation: self.generation(),
             has_own_salt: self.has_own_salt,
+            scheduled_split: scheduled_split.and_then(|split| Serve::from_json(split).ok()),
             before: Policy::from_json(&self.writes.first()?.before).ok(),
         })
     }
 
-    /// Gives a policy the targeting that aborting this rollout would restore, unless the rollout has taken its last step.
-    pub fn take_back_targeting(&self, policy: &mut Policy, flag: &Flag) {
-        if let (Some(course), Some(step)) = (self.course(), self.step.checked_sub(1))
-            && !self.is_at_last_step()
-            && course.is_in(policy, step)
-        {
-            self.return_split(policy, flag, true);
+    /// How long the current step of its rollout lasts, in milliseconds.
+    pub fn step_ms(&self) -> u64 {
+        let seconds = |ramp: &Ramp| ramp.step_seconds(self.is_at_canary());
+        self.rollout.as_ref().map_or(0, seconds) * 1_000
+    }
+
+    /// Turns off a flag that its rollout has turned on, unless someone has enabled or targeted it since.
+    pub fn end_launch(&self, policy: &mut Policy, flag: &Flag) {
+        if let Some(course) = self.course().filter(|_| !self.was_disabled) {
+            course.end_launch(policy, flag);
         }
     }
 
-    /// Takes its rollout out of a policy that was written while that ran (E3).
-    ///
-    /// If the rollout has finished or was kept, the percentage stays. Otherwise the earlier targeting returns, and a flag
-    /// that it enabled is turned off again. With `is_wanted_on`, that happens only to prevent a launch.
-    pub fn return_split(&self, policy: &mut Policy, flag: &Flag, is_wanted_on: bool) {
-        let cause = TakenBack {
-            is_wanted_on: is_wanted_on || self.was_disabled,
-            after_harm: self.state == PendingState::RolledBack || self.was_disabled,
-        };
-        match self.course() {
-            Some(course) if self.state == PendingState::Applied => course.keep(policy),
-            Some(course) => course.take_back(policy, flag, cause),
-            None => {}
+    /// Takes its step out of a policy that release 0.7.0 or an earlier one wrote while it ran (R3).
+    pub fn take_step_out(&self, policy: &mut Policy, flag: &Flag) {
+        if let Some(course) = self.course() {
+            course.take_step_out(policy, flag);
         }
+    }
+
+    /// Makes its step in such a policy a plain split.
+    pub fn release_step(&self, policy: &mut Policy) {
+        if let Some(course) = self.course() {
+            course.release_step(policy);
+        }
+    }
+
+    /// Whether it is held until the upgrade has finished. That wait makes it neither late nor held for too long.
+    pub fn is_held_for_upgrade(&self) -> bool {
+        self.held.as_deref() == Some(Self::AWAITS_UPGRADE)
     }
 
     /// The version at which it was applied, cancelled or rolled back, or lapsed.
@@ -467,12 +486,13 @@ impl PendingChange {
 
     /// Whether it turns flags off and changes nothing else. Such a change is never suspended.
     pub fn only_disables(&self) -> bool {
-        self.writes.iter().all(PendingWrite::only_disables)
+        self.shortcut.is_none() && self.writes.iter().all(PendingWrite::only_disables)
     }
 
     /// Whether a step that was due at `due_ms` is too late to be applied without a new decision.
     pub fn is_missed(&self, due_ms: u64, now_ms: u64) -> bool {
-        self.step == 0 && now_ms.saturating_sub(due_ms) > LATE_MAX_MS && !self.only_disables()
+        let is_late = now_ms.saturating_sub(due_ms) > LATE_MAX_MS && !self.is_held_for_upgrade();
+        self.step == 0 && is_late && !self.only_disables()
     }
 
     /// Whether its approval is an admin's override.

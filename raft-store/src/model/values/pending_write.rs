@@ -267,7 +267,7 @@ impl PendingWrite {
         }
     }
 
-    /// The write to decide. `after` is the value of a put or of a rollout's step.
+    /// The write to decide. `after` is the value of a put.
     pub fn asked(&self, after: &Value) -> Option<RequestedWrite> {
         let operation = match self.op {
             _ if self.only_disables() => Operation::Enable(false),

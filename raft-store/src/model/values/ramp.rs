@@ -1,13 +1,15 @@
-//! The steps and guards of a rollout. `model::course` has the policy at each step.
+//! The steps and guards of a rollout. `model::course` has the overlay of each step.
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::Fault;
 use pennon_evaluator::document::Rule;
+use pennon_evaluator::{Experiment, Fault};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::query_range::longest_range;
 use super::{RolloutGuard, StoredValue, require};
+use crate::model::course::ending::KEPT;
 
 const STEPS_MAX: usize = 20;
 const GUARDS_MAX: usize = 10;
@@ -19,7 +21,7 @@ const CANARY_HOSTS_MAX: u32 = 100;
 pub struct Ramp {
     /// Increasing percentages, with up to two decimals. The cluster puts a canary step before them, as 0.
     pub steps: Vec<f64>,
-    /// The time between two steps.
+    /// The time between two steps. A step lasts at least as long as the longest range of a query.
     pub every_seconds: u32,
     /// The variant to roll out. Default: the other one of a flag with two.
     #[serde(default)]
@@ -51,7 +53,7 @@ pub struct Ramp {
     /// The attribute to hash. Default: the subject key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bucket_by: Option<String>,
-    /// The id or position of a rule whose split it continues. Default: the split for all subjects, if there is one.
+    /// The id or position of the rule that it rolls out in. Default: the split for all subjects, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
     /// The percentage of the split that it continues. The cluster sets it.
@@ -191,9 +193,28 @@ impl Ramp {
         self.canary.is_some() || self.all_guards().next().is_some()
     }
 
-    /// Whether a rollout wrote this rule, or the rule that it was copied from.
+    /// How long a step lasts, in seconds. A query allows the next one only when its range has no sample from before this one.
+    pub fn step_seconds(&self, is_canary_step: bool) -> u64 {
+        let mut seconds = u64::from(self.every_seconds);
+        for guard in self.all_guards() {
+            let applies = is_canary_step || self.canary.is_none() || !guard.names_canaries();
+            if let Some(query) = guard.query.filter(|_| applies) {
+                let range = longest_range(&query).as_secs_f64().ceil();
+                seconds = seconds.max(u64::from(range as u32));
+            }
+        }
+        seconds
+    }
+
+    /// Whether a rollout made this rule or its split.
     pub fn has_written(rule: &Rule) -> bool {
-        rule.id.as_deref().is_some_and(Self::is_name)
+        let is_guard = |one: &Experiment| Self::is_guard_name(one.key.as_str());
+        rule.id.as_deref().is_some_and(Self::is_name) || rule.experiment().is_some_and(is_guard)
+    }
+
+    /// Whether it is the key of the experiment of a rollout's guards.
+    pub fn is_guard_name(key: &str) -> bool {
+        Self::is_name(key.trim_end_matches("-canary").trim_end_matches(KEPT))
     }
 
     /// Whether it has the form of [`PendingChange::rule_name`](super::PendingChange::rule_name).

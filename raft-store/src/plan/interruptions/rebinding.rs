@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Others;
 use crate::machine::Machine;
-use crate::model::command::ObjectId;
+use crate::model::command::{Kind, ObjectId, Write};
 use crate::model::level::Planted;
 use crate::model::values::{PendingChange, PendingOp, PendingState};
 use crate::plan::Decided;
@@ -41,8 +41,14 @@ impl Others<'_> {
     fn altered(&self, decided: &Decided) -> Altered {
         let written = decided.writes.iter();
         let written = written.filter(|write| !decided.edited.contains_key(&write.object));
-        let mut altered =
-            Altered::from_iter(written.map(|write| (write.object.clone(), write.value.is_none())));
+        let mut altered = Altered::new();
+        for Write { object, value, .. } in written {
+            match object.kind() {
+                // Whether its end takes something away shows in its rollout, below.
+                Kind::Overlay => drop(altered.entry(object.sibling(Kind::Policy)).or_default()),
+                _ => drop(altered.insert(object.clone(), value.is_none())),
+            }
+        }
         let own = self
             .authority
             .pending

@@ -3,10 +3,10 @@
 use pennon_evaluator::document::{Document, Policy};
 
 use super::steps::{explained, new_experiment};
-use super::{Decision, Transition, invalid, put};
+use super::{Decision, Transition, invalid};
 use crate::model::values::{Canary, CanaryAction, PendingChange, PendingState};
 use crate::plan::approvals::Approved;
-use crate::plan::forecast::Forecast;
+use crate::plan::next_step::overlay_write;
 
 impl Transition<'_> {
     pub(super) fn move_canary(mut self, action: CanaryAction) -> Decision {
@@ -26,6 +26,9 @@ impl Transition<'_> {
                 CanaryAction::Serve { .. } | CanaryAction::Cover { .. }
             )
         {
+            if self.draft.machine.awaits_upgrade(&self.change) {
+                return self.await_upgrade();
+            }
             self.check_permission(&[]);
             if self.change.state != PendingState::Active {
                 return self.save();
@@ -37,11 +40,7 @@ impl Transition<'_> {
         else {
             return Err(self.blocked("has no canary that allows this now".into()));
         };
-        let due_ms = canary.due_after_wait(
-            earlier.due_ms,
-            u64::from(ramp.every_seconds) * 1_000,
-            now_ms,
-        );
+        let due_ms = canary.due_after_wait(earlier.due_ms, earlier.step_ms(), now_ms);
         let count = if ramp.canary_each {
             Canary::SERVICES_MAX
         } else {
@@ -65,39 +64,38 @@ impl Transition<'_> {
             CanaryAction::Serve { hosts, .. } | CanaryAction::Cover { hosts, .. } => {
                 self.record("served", hosts.join(", "));
                 self.change.held = None;
-                return self.rewrite_rule(earlier);
+                return self.serve_hosts(earlier);
             }
             CanaryAction::Withdraw(why) => {
                 self.record("withdrawn", why.as_str());
                 if self.change.state == PendingState::Active {
                     self.hold(format!("the variant is withdrawn: {why}"));
                 }
-                return self.rewrite_rule(earlier);
+                return self.serve_hosts(earlier);
             }
         }
         self.save()
     }
 
     /// The rollout's approval covers this, and a withdrawal needs none.
-    fn rewrite_rule(mut self, earlier: PendingChange) -> Decision {
-        let (Some(object), Some(old), Some(new)) = (
-            earlier.objects().next(),
-            earlier.course(),
-            self.change.course(),
-        ) else {
+    fn serve_hosts(mut self, earlier: PendingChange) -> Decision {
+        let (Some(object), Some(course)) = (earlier.objects().next(), self.change.course()) else {
             return self.save();
         };
         let machine = &self.draft.machine;
-        let written = Forecast {
-            machine,
-            object: &object,
+        let mut writes = Vec::new();
+        if machine.has_step_in(&object) {
+            // Only a withdrawal gets here, which must not wait for the upgrade.
+            let served = machine.served_policy(&object);
+            let policy = served.and_then(|text| Policy::parse(&text).ok());
+            let mut policy = policy.ok_or_else(|| self.blocked("has no policy".into()))?;
+            course.remove_canary_rule(&mut policy);
+            writes.extend(self.put_if_changed(&object, &policy));
+        } else {
+            let overlay = Some(course.overlay(0, None));
+            writes.extend(overlay_write(machine, &object, self.id.key(), overlay));
         }
-        .stored();
-        let mut policy =
-            Policy::from_json(&written).map_err(|_| self.blocked("has no policy".into()))?;
-        new.move_canary(&old, &mut policy);
-        let mut writes = vec![put(object, &policy.to_json_like(&written))];
-        let experiment = new
+        let experiment = course
             .canary_experiment
             .and_then(|_| new_experiment(self.id.key(), &self.change, true));
         writes.extend(experiment.filter(|write| machine.object(&write.object).is_none()));
@@ -105,7 +103,7 @@ impl Transition<'_> {
             .or_else(|refused| {
                 self.change = earlier.clone();
                 self.suspend(format!(
-                    "its rule cannot be written: {}",
+                    "its step cannot be written: {}",
                     explained(refused.refusal)
                 ));
                 self.save()

@@ -14,7 +14,7 @@ use crate::model::level;
 use crate::model::values::{
     Approver, Metric, MetricKind, PendingOp, PendingScope, PendingState, Ramp, StoredValue,
 };
-use crate::plan::approvals::{Approved, parsed};
+use crate::plan::approvals::parsed;
 use crate::plan::forecast::Forecast;
 use crate::plan::visibility;
 use crate::plan::{DraftBatch, Refused, flag_of, rule_shares};
@@ -63,6 +63,10 @@ impl Transition<'_> {
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
             // With inherited buckets, whatever an earlier attempt did to its subjects would count against this one.
             let is_comparison = !ramp.metrics().is_empty();
+            // The previous release would take other buckets.
+            if machine.level() >= level::FEATURE_LEVEL {
+                self.change.scheduled_split = salts::scheduled_split(machine, &objects[0], ramp);
+            }
             self.change.set_current_generation();
             self.change.has_own_salt = is_comparison
                 || salts::would_be_skewed(machine, &objects[0], &self.change) == Some(true);
@@ -117,11 +121,7 @@ impl Transition<'_> {
                 .filter_map(|write| write.asked(&write.value))
                 .collect()
         };
-        self.decide(
-            self.next_step().unwrap_or_else(unmerged),
-            Approved::Everywhere,
-            false,
-        )?;
+        self.try_out(self.next_step().unwrap_or_else(unmerged))?;
         self.save()
     }
 }

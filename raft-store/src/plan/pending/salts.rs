@@ -1,12 +1,16 @@
 //! Whether a new rollout may share the buckets of another split in its policy.
 
-use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_evaluator::document::{Document, Policy, Segment, Serve};
 use pennon_evaluator::lint::{self, Documents};
-use pennon_evaluator::{Code, EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey};
+use pennon_evaluator::{
+    Code, EnvironmentKey, Extended, FlagConfig, FlagKey, SUBJECT_KEY, SegmentKey,
+};
+use serde_json::Value;
 
 use crate::machine::Machine;
 use crate::model::command::ObjectId;
-use crate::model::values::PendingChange;
+use crate::model::course::position;
+use crate::model::values::{PendingChange, Ramp};
 
 /// The stored objects of an environment. The planner has checked them, so each can be parsed.
 struct Stored<'a>(&'a Machine, &'a EnvironmentKey);
@@ -43,7 +47,9 @@ pub(super) fn would_be_skewed(
 ) -> Option<bool> {
     let course = change.course()?;
     let before = course.before.as_ref()?;
-    before.rollouts().next()?;
+    if before.rollouts().next().is_none() && change.scheduled_split.is_none() {
+        return None;
+    }
     let stored = Stored(machine, object.environment()?);
     let (config, _) = stored.flag(&object.key().parse().ok()?)?;
     let clashes = |policy: &Policy| {
@@ -54,9 +60,30 @@ pub(super) fn would_be_skewed(
             .count()
     };
     let mut started = before.clone();
-    course.apply(
-        &mut started,
-        course.ramp.steps.iter().position(|step| *step > 0.0)?,
-    );
+    let step = course.ramp.steps.iter().position(|step| *step > 0.0)?;
+    let index = course
+        .ramp
+        .rule
+        .as_ref()
+        .and_then(|name| position(before, name));
+    course.overlay(step, index).lay_over(&mut started).ok()?;
     Some(clashes(&started) > clashes(before))
+}
+
+/// The first split by the rollout's attribute that an open change will write. With its buckets, a share that rises from one
+/// to the other keeps its subjects (E2).
+pub(super) fn scheduled_split(machine: &Machine, object: &ObjectId, ramp: &Ramp) -> Option<Value> {
+    let attribute = ramp.bucket_by.as_deref().unwrap_or(SUBJECT_KEY);
+    let writes = machine
+        .pending_on(object)
+        .flat_map(|(_, change)| &change.writes);
+    writes
+        .filter(|write| write.is_of(object))
+        .find_map(|write| {
+            let policy = Policy::from_json(&write.value).ok()?;
+            let mut splits = policy.rollouts().map(|(_, split)| split);
+            let split = splits
+                .find(|one| one.experiment.is_none() && one.bucketing.attribute() == attribute)?;
+            Some(Serve::from(split.clone()).to_json())
+        })
 }

@@ -1,11 +1,9 @@
 //! Advances a rollout by hand, or ends it at its current percentage.
 //!
-//! Each is a pending change of its own, which puts the resulting policy. So it gets the usual approval and review, and
+//! Each is a pending change of its own, which takes that step. So it gets the usual approval and review, and
 //! rejecting it leaves the rollout alone.
 
 use std::sync::Arc;
-
-use pennon_evaluator::document::{Document, Policy};
 
 use super::Transition;
 use crate::machine::Machine;
@@ -45,15 +43,14 @@ impl Transition<'_> {
             machine,
             object: policy,
         };
-        let current = forecast.stored();
-        self.change.writes[0].value = match shortcut.keeps {
-            true => {
-                let mut kept = Policy::from_json(&current).map_err(|_| refused())?;
-                rollout.course().ok_or_else(refused)?.keep(&mut kept);
-                kept.to_json_like(&current)
-            }
-            false => forecast.after(rollout, &current).ok_or_else(refused)?,
-        };
+        if machine.has_step_in(policy) {
+            let why = format!(
+                "rollout {key} waits for the upgrade to finish; until then it can only be paused or cancelled"
+            );
+            return Err(Refusal::WrongState(policy.clone(), why));
+        }
+        let after = forecast.after(&self.change, &forecast.stored());
+        self.change.writes[0].value = after.ok_or_else(refused)?;
         Ok(())
     }
 

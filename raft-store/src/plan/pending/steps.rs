@@ -1,10 +1,9 @@
-//! Applies the next step of a pending change, or takes the steps of a rollout back.
+//! Applies the next step of a pending change.
 
 use pennon_evaluator::document::{Document, Policy};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{Decision, Transition, differing, put};
-use crate::legacy::pending::has_unknown_suspension;
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
 use crate::model::request::RequestedWrite;
@@ -14,7 +13,7 @@ use crate::model::values::{
 use crate::plan::approvals::Approved;
 use crate::plan::binding::{Binding, bound_effect};
 use crate::plan::forecast::Forecast;
-use crate::plan::{DraftBatch, flag_of, roles, rule_shares};
+use crate::plan::{DraftBatch, flag_of, roles, rule_shares, step_writes};
 
 /// The records with their values in full, because an object may be merged with a manual change when it is written.
 fn applied_files(change: &PendingChange) -> impl Iterator<Item = RequestedWrite> {
@@ -50,7 +49,7 @@ impl Transition<'_> {
             let before = forecast.stored();
             let after = forecast.after_write(&self.change, write, &before);
             after
-                .map(|after| PendingEffect::new(before, after))
+                .map(|after| forecast.effect(&self.change, before, after))
                 .ok_or(object)
         };
         self.change
@@ -76,11 +75,10 @@ impl Transition<'_> {
 
     fn writes(&self, effects: &[PendingEffect]) -> Vec<RequestedWrite> {
         let change = &self.change;
-        let all = change
-            .writes
-            .iter()
-            .zip(effects)
-            .filter(|(_, effect)| !change.is_at_last_step() || effect.after != effect.before);
+        if change.rollout.is_some() || change.shortcut.is_some() {
+            return self.step_writes();
+        }
+        let all = change.writes.iter().zip(effects);
         let mut writes =
             Vec::from_iter(all.filter_map(|(write, effect)| write.asked(&effect.after)));
         // A flag that was deleted meanwhile must not keep the others on.
@@ -89,6 +87,25 @@ impl Transition<'_> {
         if change.only_disables() && !is_new {
             writes.retain(exists);
         }
+        writes.extend(applied_files(change));
+        writes
+    }
+
+    /// The writes of a rollout's step. Its effect has shown that it fits.
+    fn step_writes(&self) -> Vec<RequestedWrite> {
+        let change = &self.change;
+        let machine = &self.draft.machine;
+        let policy = change.objects().next();
+        let current = policy.map(|object| {
+            Forecast {
+                machine,
+                object: &object,
+            }
+            .stored()
+        });
+        let writes = step_writes(machine, self.id.key(), change, &current.unwrap_or_default());
+        debug_assert!(writes.is_some());
+        let mut writes = writes.unwrap_or_default();
         let advanced = match &change.shortcut {
             None => Some((self.id.key(), change)),
             Some(shortcut) if shortcut.keeps => None,
@@ -98,7 +115,6 @@ impl Transition<'_> {
             }
         };
         writes.extend(advanced.and_then(|(key, rollout)| guard_experiment(key, rollout)));
-        writes.extend(applied_files(change));
         writes
     }
 
@@ -136,7 +152,7 @@ impl Transition<'_> {
 
     /// Why its next step would be refused now, apart from its approval.
     pub(super) fn obstacle(&self) -> Option<Refusal> {
-        let trial = self.decide(self.next_step().ok()?, Approved::Everywhere, false);
+        let trial = self.try_out(self.next_step().ok()?);
         Some(trial.err()?.refusal)
     }
 
@@ -220,31 +236,35 @@ impl Transition<'_> {
         }
     }
 
+    /// Keeps the policy that a rollout starts from, and the name that its rule has there.
+    fn note_start(&mut self) {
+        let (Some(_), Some(object)) = (&self.change.rollout, &self.change.objects().next()) else {
+            return;
+        };
+        let machine = &self.draft.machine;
+        let forecast = Forecast { machine, object };
+        let current = forecast.stored();
+        let Some((ramp, _)) = forecast.start(&self.change, &current) else {
+            return;
+        };
+        let write = &mut self.change.writes[0];
+        if !forecast.is_placeholder_for(write, &current) {
+            write.before = rule_shares::starting_policy(machine, object, &ramp, &current);
+        }
+        self.change.rollout = Some(ramp);
+        self.change.overlaid_since = Some(self.draft.version.get());
+    }
+
     /// Records the step.
     pub(super) fn advance(&mut self, effects: Vec<PendingEffect>) {
-        let is_approved = self.change.approved_by.is_some();
-        let first = self
-            .change
-            .writes
-            .iter_mut()
-            .zip(effects)
-            .filter(|_| self.change.step == 0);
-        for (write, effect) in first.filter(|(write, _)| write.is_of_policy()) {
-            if let (PendingOp::Rollout, Some(ramp), Some(object)) =
-                (write.op, &self.change.rollout, write.object())
-            {
-                let machine = &self.draft.machine;
-                let forecast = Forecast {
-                    machine,
-                    object: &object,
-                };
-                if !forecast.is_placeholder_for(write, &effect.before) {
-                    write.before =
-                        rule_shares::starting_policy(machine, &object, ramp, &effect.before);
+        if self.change.step == 0 {
+            self.note_start();
+            let is_approved = self.change.approved_by.is_some();
+            for (write, effect) in self.change.writes.iter_mut().zip(effects) {
+                let is_as_approved = is_approved && !write.only_targets && write.shown.is_some();
+                if write.is_of_policy() && !is_as_approved {
+                    write.shown = Some(effect);
                 }
-            }
-            if !is_approved || write.only_targets || write.shown.is_none() {
-                write.shown = Some(effect);
             }
         }
         let was_watched = self.change.is_at_last_step();
@@ -274,46 +294,6 @@ impl Transition<'_> {
             self.change.state = PendingState::Applied;
             self.record("applied", percent);
         }
-    }
-
-    /// Saves it, and removes from the policy what is still its rollout's own. That needs no approval.
-    pub(super) fn take_back(&mut self, was: PendingState) -> Decision {
-        (self.change.held, self.change.blind) = (None, None);
-        let (machine, change) = (&self.draft.machine, &self.change);
-        let (Some(course), Some(object), 1..) =
-            (change.course(), change.objects().next(), change.step)
-        else {
-            return self.save();
-        };
-        let written = Forecast {
-            machine,
-            object: &object,
-        }
-        .stored();
-        let (Ok(current), Ok(flag)) = (Policy::from_json(&written), flag_of(machine, &object))
-        else {
-            return self.save();
-        };
-        let is_unknown = has_unknown_suspension(
-            was == PendingState::Suspended,
-            change.writes[0].shown.is_some(),
-        );
-        let (mut next, step) = (current.clone(), change.step - 1);
-        match was.is_open() && course.is_in(&current, step) {
-            true => change.return_split(&mut next, &flag, is_unknown),
-            false => course.remove_rule(&mut next, step),
-        }
-        let decide = |next: &Policy, written: &Value| {
-            let write = put(object.clone(), &next.to_json_like(written));
-            self.decide(vec![write], Approved::Everywhere, true)
-        };
-        if next == current {
-            return self.save();
-        }
-        decide(&next, &written).or_else(|_| {
-            course.fall_back(&mut next);
-            decide(&next, &written)
-        })
     }
 }
 

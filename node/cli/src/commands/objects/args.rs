@@ -153,8 +153,13 @@ fn kind_command(spec: &KindSpec) -> Command {
             let verb = |name| generic.find_subcommand(name).cloned();
             empty().subcommands(["list", "get"].into_iter().filter_map(verb))
         }
-        Kind::KillSwitch | Kind::Alert | Kind::Pause => {
+        Kind::KillSwitch | Kind::Alert | Kind::Pause | Kind::Overlay => {
             let verbs = match spec.kind {
+                Kind::Overlay => [
+                    ("list", "List the flags with a running rollout"),
+                    ("get", "Show the current step of a flag's rollout"),
+                    ("history", "Show a flag's earlier steps"),
+                ],
                 Kind::Pause => [
                     (
                         "list",
@@ -200,7 +205,7 @@ fn kind_command(spec: &KindSpec) -> Command {
     command
         .hide(matches!(
             spec.kind,
-            Kind::Predecessor | Kind::Pause | Kind::Alert | Kind::AppliedFile
+            Kind::Predecessor | Kind::Pause | Kind::Alert | Kind::AppliedFile | Kind::Overlay
         ))
         .mut_subcommands(|verb| match is_bookkeeping(spec.kind, verb.get_name()) {
             true => verb.hide(true),
@@ -358,6 +363,7 @@ mod tests {
                     | Kind::KillSwitch
                     | Kind::Alert
                     | Kind::Pause
+                    | Kind::Overlay
                     | Kind::AppliedFile
             )
         }) {

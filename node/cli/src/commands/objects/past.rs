@@ -132,29 +132,31 @@ impl RevertCommand {
             Some(version) => Precondition::Given(Expected::At(version)),
             None => Precondition::Read(write::current(context, place).await?),
         };
-        let Undone { value, kill_switch } = match undone(context, place, self.to).await? {
+        let Undone { value, others } = match undone(context, place, self.to).await? {
             Some(undone) => undone,
             None => Undone {
                 value: then.value.unwrap_or_default(),
-                kill_switch: None,
+                others: Vec::new(),
             },
         };
         let why = self.why.or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
-        let put = match kill_switch {
-            None => write::put(context, place, &value, Some(precondition), &why, &self.live).await,
-            Some(record) => {
+        let put = match others.is_empty() {
+            true => write::put(context, place, &value, Some(precondition), &why, &self.live).await,
+            false => {
                 let post = |expected| {
                     let version = match expected {
                         Expected::At(version) => version,
                         _ => Version::ZERO,
                     };
                     let policy = Change::new(place.clone(), Some(value.clone()), Some(version));
-                    ops::PostChanges::new(&json!([policy, record]))
+                    let mut changes = vec![json!(policy)];
+                    changes.extend(others.iter().cloned());
+                    ops::PostChanges::new(&json!(changes))
                 };
                 let sent = write::send_object(context, place, precondition, post, &why, &self.live);
                 sent.await
-                    .and_then(|saved| report_with_record(context, saved))
+                    .and_then(|saved| report_with_others(context, saved, place, &others))
             }
         };
         put.map_err(|failure| match failure.current_version() {
@@ -171,8 +173,8 @@ impl RevertCommand {
 /// What goes back to an earlier version.
 struct Undone {
     value: Value,
-    /// The write that brings back the kill switch of a policy.
-    kill_switch: Option<Change>,
+    /// The changes that bring back the kill switch of a policy, or cancel its rollout.
+    others: Vec<Value>,
 }
 
 /// What the node brings back of a flag or a policy. `None` for another object, which is written as it was.
@@ -201,34 +203,41 @@ async fn undone(
             preview.warnings.iter().filter(|one| one.is(Code::Note)),
         );
     }
-    let (mut value, mut kill_switch) = (None, None);
-    for change in decode::<Vec<Change>>(&json!(preview.changes))? {
-        if change.object == *place {
-            value = change.value;
+    let (mut value, mut others) = (None, Vec::new());
+    for change in preview.changes {
+        if change["kind"] == place.kind {
+            value = decode::<Change>(&change)?.value;
         } else {
-            kill_switch = Some(change);
+            others.push(change);
         }
     }
     let value = match value {
         Some(value) => value,
         None => context.get(place).await?.value,
     };
-    Ok(Some(Undone { value, kill_switch }))
+    Ok(Some(Undone { value, others }))
 }
 
-/// Prints the write of a policy and its kill switch as a put of the policy.
-fn report_with_record(
+/// Prints the write of a policy and what goes with it as a put of the policy.
+fn report_with_others(
     context: &CliContext,
     saved: Option<Saved<ChangesWritten>>,
+    place: &ObjectName,
+    others: &[Value],
 ) -> Result<(), Failure> {
     let Some(saved) = saved.map(write::only_write) else {
         return Ok(());
     };
-    let text = format!(
-        "{}: version {}, with its kill switch",
-        saved.key, saved.version
-    );
-    let json = saved.review.added_to(json!(*saved));
+    // The first result can be that of a cancellation.
+    let mut json = saved.review.added_to(json!(*saved));
+    json["key"] = place.key.as_str().into();
+    let mut text = format!("{}: version {}", place.key, saved.version);
+    for change in others {
+        text += match change["kind"] == Kind::KillSwitch.as_str() {
+            true => ", with its kill switch",
+            false => ", without its rollout",
+        };
+    }
     context.terminal.result(&json, shown(&text))?;
     warnings::report_general(&context.terminal, &saved.review.unseen(&saved.warnings));
     delivery::report(context, saved.delivery.clone())

@@ -8,18 +8,15 @@ use std::time::Duration;
 
 use pennon_client::api::{Object, ops};
 use pennon_editing::edits::files::{Applier, Past};
-use pennon_editing::managed::Owner;
 use pennon_editing::present::named;
-use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::values::{KillSwitch, Ramp};
+use pennon_raft_store::values::KillSwitch;
 
 use super::files::{Files, exported_kinds, object_of};
 use crate::failure::{Exit, Failure};
 use crate::output::warnings::Configuration;
 use crate::remote::connection::{CliContext, decode};
-use crate::remote::describe;
 use pennon_editing::compact::Compact;
 
 /// Changes read at a time.
@@ -185,21 +182,6 @@ async fn was_disabled_at(context: &CliContext, object: &ObjectId, at: u64) -> bo
     let get = ops::GetObjectAt::new(&named(&object.sibling(Kind::KillSwitch)), at);
     let found = context.call(get.wait(Duration::from_millis(1))).await;
     found.is_ok_and(|record| record.version == at)
-}
-
-/// The rollout that manages an object. The node is asked only about a policy with a rule that a rollout wrote.
-pub(super) async fn rollout_of(
-    context: &CliContext,
-    object: &ObjectId,
-    value: &str,
-) -> Result<Option<Owner>, Failure> {
-    let has_rule =
-        Policy::parse_stored(value).is_ok_and(|policy| policy.rules.iter().any(Ramp::has_written));
-    let Some(environment) = object.environment().filter(|_| has_rule) else {
-        return Ok(None);
-    };
-    let flag = describe::rules(context, environment.as_str(), object.key()).await?;
-    Ok(describe::owners(&flag).rollout().cloned())
 }
 
 /// Whether it is certain that an object was not there at a version.

@@ -19,7 +19,7 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::{Value, json};
 
 use super::ASKED_MAX;
-use super::cluster::{Cluster, rollout_of};
+use super::cluster::Cluster;
 use super::files::{self, Files};
 use crate::commands::change_sets::{self, ChangeSets, Posted};
 use crate::commands::live::LiveArgs;
@@ -370,12 +370,6 @@ async fn in_cluster(context: &CliContext, import: &Import) -> Result<Existing, F
         );
     }
     for (object, held) in cluster.objects {
-        if object.kind() == Kind::Policy
-            && object.environment() == Some(import.environment())
-            && let Some(rollout) = rollout_of(context, &object, &held.value).await?
-        {
-            existing.rollouts.insert(object.clone(), rollout);
-        }
         existing
             .objects
             .insert(object, (held.version, held.value.value()));

@@ -6,12 +6,12 @@ use pennon_evaluator::document::{Document, Flag, Policy, Segment, Serve};
 use pennon_evaluator::{EnvironmentKey, Limits, Setting};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{KillSwitch, PendingChange};
+use pennon_raft_store::values::{KillSwitch, PendingChange, Ramp};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::record::Record;
-use crate::managed::{self, Owner, Owners};
+use crate::managed::{Owner, Owners};
 use crate::stored;
 
 #[derive(Clone, Debug, Default)]
@@ -20,8 +20,6 @@ pub struct Existing {
     pub objects: BTreeMap<ObjectId, (u64, Value)>,
     /// For [objects without a record](super::Import::unrecorded): what an import last wrote, if the history has it.
     pub last_imported: BTreeMap<ObjectId, Value>,
-    /// The running rollouts, by policy.
-    pub rollouts: BTreeMap<ObjectId, Owner>,
     /// The open pending changes, by key.
     pub pending: BTreeMap<String, PendingChange>,
 }
@@ -57,9 +55,6 @@ impl Existing {
                     object.clone(),
                     (found.version.get(), stored::value(view, object)),
                 );
-            }
-            if is_here && let Some(rollout) = managed::rollout(view, object) {
-                existing.rollouts.insert(object.clone(), rollout);
             }
         }
         existing
@@ -97,8 +92,20 @@ impl Existing {
         })
     }
 
+    /// The running rollout of a policy, with its key.
+    fn rollout(&self, policy: &ObjectId) -> Option<(&String, &Ramp)> {
+        self.pending.iter().find_map(|(key, change)| {
+            let ramp = change.started_rollout()?;
+            let is_own = change.objects().any(|object| object == *policy);
+            is_own.then_some((key, ramp))
+        })
+    }
+
     /// The rollout or experiment that manages a policy.
     pub(super) fn owner(&self, object: &ObjectId) -> Option<Owner> {
+        if let Some((key, _)) = self.rollout(object) {
+            return Some(Owner::Rollout { key: key.clone() });
+        }
         let policy: Policy = self.document(object)?;
         let environment = object.environment()?;
         let experiments = policy.rules.iter().filter_map(|rule| {
@@ -107,9 +114,8 @@ impl Existing {
             Some((id, text))
         });
         let experiments = BTreeMap::from_iter(experiments);
-        let rollout = self.rollouts.get(object).cloned();
         let text = |id: &ObjectId| experiments.get(id).map(String::as_str);
-        Owners::find(rollout, object, &policy.rules, text)
+        Owners::find(object, &policy.rules, text)
             .0
             .into_iter()
             .next()
@@ -124,6 +130,9 @@ impl Existing {
         let mut names = self.record(object).unwrap_or_default().variants;
         names.insert(policy.off(&flag).into());
         names.extend(named_variants(policy));
+        if let Some((_, ramp)) = self.rollout(object) {
+            names.extend([ramp.variant.clone(), ramp.control.clone()]);
+        }
         names
     }
 

@@ -179,6 +179,26 @@ fn no_write_beside_a_few_rollouts_breaks_a_law() {
     search(0..40, None).assert_lawful();
 }
 
+/// The first violation that a planted bug causes.
+fn first_violation(planted: Planted) -> String {
+    let mut batches = (0..40).map(|batch| search(10 * batch..10 * (batch + 1), Some(planted)));
+    let found = batches.find_map(|findings| findings.violations.into_iter().next());
+    found.expect("the search misses a planted bug")
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_search_finds_a_missing_check_of_the_bare_policy() {
+    let violation = first_violation(Planted::SkipsBareCheck);
+    assert!(violation.starts_with("R1"), "{violation}");
+}
+
+#[test]
+fn the_search_finds_a_reader_of_the_wrong_policy() {
+    let violation = first_violation(Planted::ReadsStoredPolicy);
+    assert!(violation.starts_with('R'), "{violation}");
+}
+
 #[test]
 #[ignore = "slow"]
 fn no_write_beside_a_rollout_breaks_a_law() {

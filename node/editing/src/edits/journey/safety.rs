@@ -197,7 +197,7 @@ impl Walk {
             Move::Import { is_forced } => import(world, *is_forced, random.random_ratio(3, 4)),
             Move::Restore => {
                 let mut wanted = self.backup.clone();
-                restore::adapt(&world.machine, &mut wanted, true, DEFAULT_LIMITS, &|_| None);
+                restore::adapt(&world.machine, &mut wanted, None, DEFAULT_LIMITS, &|_| None);
                 let differing = differences(&world.machine, &wanted);
                 let writes = differing.iter().map(Difference::to_write);
                 world.commit(writes.collect()).map(drop)

@@ -289,7 +289,7 @@ impl World {
     }
 
     pub(super) fn policy(&self, environment: &str) -> Option<Policy> {
-        stored::document(&self.machine, &policy_id(environment))
+        stored::served_policy(&self.machine, &policy_id(environment))
     }
 
     pub(super) fn rollout(&self, environment: &str) -> Option<Owner> {
@@ -298,13 +298,11 @@ impl World {
 
     /// The salts of the rules that a rollout or an experiment made, and that nothing here manages.
     pub(super) fn orphans(&self, environment: &str) -> Vec<Option<String>> {
-        let rules = self
-            .policy(environment)
-            .map(|policy| policy.rules)
-            .unwrap_or_default();
+        let stored = stored::policy(&self.machine, &policy_id(environment));
+        let rules = stored.map(|policy| policy.rules).unwrap_or_default();
         let owners = Owners::of(&self.machine, &policy_id(environment), &rules);
         let orphans = rules.iter().filter(|rule| match owners.of_rule(rule) {
-            Some(owner) => Ramp::has_written(rule) && !owner.is_rollout(),
+            Some(_) => Ramp::has_written(rule),
             None => Ramp::has_written(rule) || rule.experiment().is_some(),
         });
         orphans
@@ -451,7 +449,7 @@ impl World {
     }
 
     fn stop_experiment(&mut self, object: ObjectId, ship: bool) -> Option<Done> {
-        let policy: Policy = stored::document(&self.machine, &object)?;
+        let policy = stored::served_policy(&self.machine, &object)?;
         let key = policy
             .rules
             .iter()

@@ -7,7 +7,7 @@ use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
-use pennon_raft_store::merge::{merge, merge_overwriting};
+use pennon_raft_store::merge::merge_overwriting;
 use pennon_raft_store::plan::{Operation, RequestedWrite, scheduled_removals};
 use pennon_raft_store::values::{PendingAction, Ramp, SparedTargets};
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ use crate::edits::{EditError, Edited, draft, notes, rule_shares};
 use crate::managed::Owners;
 use crate::present::named;
 use crate::warnings::Naming;
-use crate::{placeholder, rollouts, stored};
+use crate::{placeholder, stored};
 
 impl Editor {
     pub fn is_placeholder(&self, object: &ObjectId) -> Result<bool, EditError> {
@@ -201,7 +201,7 @@ impl Editor {
             if overwrites && !written.is_null() {
                 let merged = merge_overwriting(&base, &policy.to_json_like(&value), &written);
                 policy = Policy::from_json(&merged)?;
-                self.keep_managed(&layout, &current, &owners, &mut policy);
+                self.keep_managed(&object, &current, &owners, &mut policy);
             }
             value = policy.to_json_like(&value);
         }
@@ -213,54 +213,24 @@ impl Editor {
             // The policy of this draft was deleted.
             return Err(EditError::Conflict(object, super::CHANGED_MEANWHILE));
         }
-        if self.conflicts_with_borrowed(&object, [&base, &value, &written])? {
-            return Err(EditError::Conflict(object, super::CHANGED_MEANWHILE));
-        }
         let value = self.merged(&object, &base, &value)?;
         notes.extend(self.check_policy(&object, &written, &value)?);
         let values = vec![(object, value)];
         Ok(Edited { values, notes })
     }
 
-    /// Whether an edit conflicts with what a later rollout has borrowed.
-    ///
-    /// A rollout renames its rule and has the control as its default, which can hide from a merge that they were edited.
-    pub(super) fn conflicts_with_borrowed(
-        &self,
-        object: &ObjectId,
-        sides: [&Value; 3],
-    ) -> Result<bool, EditError> {
-        let [Ok(base), Ok(edited), Ok(current)] = sides.map(Policy::from_json) else {
-            return Ok(false);
-        };
-        let newer = current
-            .rules
-            .iter()
-            .filter(|rule| base.rules.iter().all(|old| old.id != rule.id));
-        let mut returned = current.clone();
-        for rollout in newer.filter_map(|rule| rollouts::of_rule(&self.view, object, rule)) {
-            rollout.return_split(&mut returned, &self.flag_of(object)?, true);
-        }
-        Ok(returned != current
-            && merge(&base.to_json(), &edited.to_json(), &returned.to_json()).is_none())
-    }
-
-    /// Gives a draft the switch, the rollout and the experiments of the current policy.
+    /// Gives a draft the switch and the experiments of the current policy.
     fn keep_managed(
         &self,
-        layout: &Layout<'_>,
+        object: &ObjectId,
         current: &Policy,
         owners: &Owners,
         draft: &mut Policy,
     ) {
-        let earlier = rollouts::in_earlier(&self.view, layout.object, draft, None);
-        if let Some(ended) = earlier.filter(|rollout| !rollout.state.is_open()) {
-            ended.return_split(draft, layout.flag, true);
-        }
         draft.enabled = current.enabled;
         draft.rules.retain(|rule| {
             owners.of_rule(rule).is_some()
-                || !self.has_ended_experiment(layout.object, &current.rules, rule)
+                || !self.has_ended_experiment(object, &current.rules, rule)
         });
         for owner in &owners.0 {
             let own = Vec::from_iter(
@@ -270,22 +240,13 @@ impl Editor {
                     .filter(|rule| owner.owns(rule))
                     .cloned(),
             );
-            let is_borrowed = |rule: &Rule| {
-                own.iter()
-                    .any(|one| Ramp::has_written(one) && one.when == rule.when)
-            };
-            let is_replaced =
-                |rule: &Rule| owner.owns(rule) || rule.experiment().is_none() && is_borrowed(rule);
             let at = draft
                 .rules
                 .iter()
-                .position(is_replaced)
+                .position(|rule| owner.owns(rule))
                 .unwrap_or(draft.rules.len());
-            draft.rules.retain(|rule| !is_replaced(rule));
+            draft.rules.retain(|rule| !owner.owns(rule));
             draft.rules.splice(at..at, own);
-        }
-        if owners.rollout().is_some() {
-            draft.default = current.default.clone();
         }
     }
 

@@ -63,7 +63,12 @@ impl Editor {
         let after = run.draft.machine();
         // The planner chooses the key of a new pending change, and writes it before those that it interrupts.
         let mut is_action = asked.iter().any(|object| object.kind() == Kind::Pending);
-        for Write { object, .. } in &run.writes {
+        let mut shown = BTreeSet::new();
+        for write in &run.writes {
+            let object = &stored::shown_as(&write.object);
+            if !shown.insert(object.clone()) {
+                continue;
+            }
             let kind = object.kind();
             let is_implied = matches!(
                 kind,
@@ -74,7 +79,7 @@ impl Editor {
             if kind == Kind::Pending && std::mem::take(&mut is_action) {
                 self.add_pending(&mut preview, after, object);
             } else if !is_implied && !is_record && self.caller.may_see(object) {
-                let [old, new] = [&self.view, after].map(|view| stored::value(view, object));
+                let [old, new] = [&self.view, after].map(|view| stored::served_value(view, object));
                 preview
                     .diffs
                     .extend((old != new).then(|| diff::in_view(&self.view, object, &old, &new)));
@@ -155,7 +160,7 @@ impl Editor {
     fn plan_steps(&self, review: &Review<'_>) -> [PlannedStep; 2] {
         let mut state = review.view.clone();
         review.steps().map(|writes| {
-            let mut draft = DraftBatch::on(&state).at(self.now_ms);
+            let mut draft = DraftBatch::on(&state).trial().at(self.now_ms);
             let mut request = Request::new(writes, Origin::new("review", None));
             request.overrides_approval = true;
             // Whether a kill switch stops it is for its own warnings to say.

@@ -8,19 +8,21 @@ use pennon_client::api;
 use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, MemberAction, MemberEdit, Version};
-use pennon_raft_store::command::{Change, Kind, ObjectId};
+use pennon_raft_store::command::{Change, Expected, Kind, ObjectId};
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::merge::merge;
-use pennon_raft_store::plan::merge_edit;
-use pennon_raft_store::values::{KillSwitch, PendingState};
+use pennon_raft_store::plan::RequestedWrite;
+use pennon_raft_store::values::{KillSwitch, PendingAction};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::Editor;
 use crate::earlier::EarlierPolicy;
-use crate::edits::targeting::{initial_policy, refuse};
+use crate::edits::targeting::initial_policy;
 use crate::edits::{EditError, Edited, invalid, note};
+use crate::rollouts::{self, Running};
 use crate::warnings::{Naming, stays_off};
-use crate::{managed, placeholder, rollouts, stored, visibility};
+use crate::{placeholder, stored, visibility};
 
 /// The one edit of members that leads to `wanted`, if there is one. With it, the caller need not upload the segment.
 fn member_edit(mut current: Segment, mut wanted: Segment) -> Option<MemberEdit> {
@@ -74,7 +76,11 @@ impl Editor {
             Kind::Watermark,
             Kind::Token,
             Kind::Pending,
+            Kind::Overlay,
         ];
+        for (change, _) in &changes {
+            self.check_is_no_step(change)?;
+        }
         let cleared = changes.iter().filter(|(change, _)| {
             change.object.kind() == Kind::KillSwitch && change.value.is_none()
         });
@@ -145,6 +151,33 @@ impl Editor {
         self.review_as(edited, Naming::None, Some(base))
     }
 
+    /// Going back one step would leave it without the evidence of a guard, so a running rollout is cancelled instead.
+    fn check_is_no_step(&self, change: &Change) -> Result<(), EditError> {
+        let policy = stored::shown_as(&change.object);
+        let Some((_, rollout)) = self.view.running_rollout(&policy) else {
+            return Ok(());
+        };
+        let mut events = rollout.timeline.iter();
+        let is_step = events.any(|one| one.event == "step" && one.version == change.version.get());
+        match Running::of(&self.view, &policy) {
+            Some(running) if is_step => Err(running.manages("a part that this would undo")),
+            _ => Ok(()),
+        }
+    }
+
+    /// The cancellation of a rollout, for a change set that goes back to before its start.
+    ///
+    /// A pending change cannot hold one, and a leader of the previous release takes one only by itself.
+    fn cancellation(&self, rollout: &Running, notes: &mut Vec<Warning>) -> Option<RequestedWrite> {
+        if self.deferral.waits() || self.view.level() < FEATURE_LEVEL {
+            return None;
+        }
+        let key = &rollout.key;
+        let summary = self.view.pending(key)?.summary();
+        notes.push(note(format!("this also cancels {key} ({summary})")));
+        Some(PendingAction::Cancel.into_write(key, Expected::Any))
+    }
+
     /// Adds an earlier record to an undo that leaves its flag off, unless the flag has a newer one.
     fn restore_kill_switch(&self, object: &ObjectId, then: Value, edited: &mut Edited) {
         let (Ok(record), None) = (KillSwitch::deserialize(&then), self.view.object(object)) else {
@@ -153,7 +186,7 @@ impl Editor {
         let policy = object.sibling(Kind::Policy);
         let after = match edited.values.iter().find(|(one, _)| *one == policy) {
             Some((_, value)) => Policy::from_json(value).ok(),
-            None => stored::document(&self.view, &policy),
+            None => stored::policy(&self.view, &policy),
         };
         let flag = object.key();
         if after.is_some_and(|after| !after.enabled) {
@@ -211,7 +244,7 @@ impl Editor {
     ) -> Result<Option<Value>, EditError> {
         let object = &change.object;
         let mut taken_back = rollouts::of(&self.view, object)
-            .filter(|one| one.latest("lapsed").is_none() && one.state != PendingState::Applied);
+            .filter(|one| one.latest("lapsed").is_none() && rollouts::is_taken_back(one));
         // A cancellation stays. Only what the same version changed beside it can be undone.
         let scope = match taken_back.any(|one| one.ended() == Some(change.version.get())) {
             true => UndoScope::WholePolicy,
@@ -249,26 +282,11 @@ impl Editor {
             // With the sides exchanged, a rule that comes back precedes those that were added since.
             false => merge(&written, current, &before),
         };
-        // Undoing a step would end the rollout and leave an earlier step without its guard.
-        if let Some(owner) = managed::rollout(&self.view, object)
-            && let Some(after) = merge_edit(&self.view, object, [&written, &before, current])
+        if let Some(rollout) = Running::of(&self.view, object)
+            && let Some(after) = &merged
+            && rollout.lapses_with(Policy::from_json(after).ok().as_ref())
         {
-            let has_rule = |policy: &Policy| policy.rules.iter().any(|rule| owner.owns(rule));
-            let is_altered = match [current, &after].map(Policy::from_json) {
-                [Ok(current), Ok(after)] if has_rule(&current) => {
-                    managed::altered(&owner, &current, &after).is_some()
-                }
-                // At 100%, it has no rule.
-                [Ok(current), Ok(after)] => has_rule(&after) || current.default != after.default,
-                _ => true,
-            };
-            refuse(
-                "a part that this would undo".into(),
-                is_altered.then_some(&owner),
-            )?;
-        }
-        if self.conflicts_with_borrowed(object, [&written, &before, current])? {
-            return Ok(None);
+            return Err(rollout.manages("a part that this would undo"));
         }
         Ok(merged)
     }
@@ -287,7 +305,8 @@ impl Editor {
         self.review(edited)
     }
 
-    /// Gives a policy an earlier value, and the kill switch that it had then. One that it has now stays.
+    /// Gives a policy an earlier value, and the kill switch that it had then. One that it has now stays, and a rollout that
+    /// began since is cancelled.
     pub fn undo_to(
         &self,
         edit: &api::UndoToEdit,
@@ -305,7 +324,7 @@ impl Editor {
         let mut left_off = value.clone();
         // If only the switch differs, the planner refuses it, and says how to end a kill switch.
         if let Some(record) = stored::leave_off(&self.view, &object, &mut left_off)
-            && Policy::from_json(&left_off).ok() != stored::document(&self.view, &object)
+            && Policy::from_json(&left_off).ok() != stored::policy(&self.view, &object)
         {
             edited.notes.push(stays_off(&object, &record));
             value = left_off;
@@ -315,17 +334,26 @@ impl Editor {
             let id = object.sibling(Kind::KillSwitch);
             self.restore_kill_switch(&id, record.clone(), &mut edited);
         }
-        // Callers take the last change for the policy. So it follows the record, even if it is unchanged.
-        edited.values.reverse();
-        let has_record = edited.values.len() > 1;
-        let mut preview = self.review(edited)?;
-        if has_record && preview.changes.len() == 1 {
+        let mut actions = Vec::new();
+        if let Some(rollout) = Running::of(&self.view, &object)
+            && rollout.started > edit.version
+        {
+            let cancellation = self.cancellation(&rollout, &mut edited.notes);
+            actions.push(cancellation.ok_or_else(|| rollout.manages(format!("the {object}")))?);
+        }
+        let has_more = edited.values.len() + actions.len() > 1;
+        let mut preview = self.review_with(edited, actions, Naming::None, None)?;
+        // Callers take the last change for the policy. So it follows the others, even if it is unchanged.
+        if has_more {
+            preview
+                .changes
+                .retain(|change| change["kind"] != Kind::Policy.as_str());
             preview.changes.push(self.change(object, value).0);
         }
         Ok(preview)
     }
 
-    /// What still stands of an earlier value of a policy: neither an unchosen default, nor a rollout that was taken back (E1, E3).
+    /// What still stands of an earlier value of a policy: neither an unchosen default, nor a step, nor the launch of a rollout that was taken back (E1, E3).
     fn standing(
         &self,
         object: &ObjectId,
@@ -343,13 +371,16 @@ impl Editor {
         if placeholder::was(&self.view, &self.history, object, &policy, version)? {
             return Ok(initial_policy(&flag).to_json());
         }
-        // The undo of one change leaves a running rollout and the switch to the merge.
-        let is_merged = scope == UndoScope::OneChange;
-        if let Some(rollout) = rollouts::in_earlier(&self.view, object, &policy, Some(version))
-            && !(is_merged && rollout.state.is_open())
-        {
-            rollout.return_split(&mut policy, &flag, is_merged);
-            notes.extend((rollout.state != PendingState::Applied).then(|| not_revived(object)));
+        let written = policy.clone();
+        let rollout =
+            rollouts::take_step_out(&self.view, object, &flag, &mut policy, Some(version))
+                .or_else(|| rollouts::at(&self.view, object, version));
+        if let Some(rollout) = rollout.filter(rollouts::is_taken_back) {
+            // The undo of one change leaves the switch to the merge.
+            if scope == UndoScope::WholePolicy {
+                rollout.end_launch(&mut policy, &flag);
+            }
+            notes.extend((policy != written).then(|| not_revived(object)));
         }
         Ok(policy.to_json_like(value))
     }

@@ -26,6 +26,7 @@ use serde::Deserialize;
 
 use super::history::{CHUNK, Shown, Values, origin, upper};
 use super::objects;
+use crate::core::served_history;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -244,8 +245,8 @@ impl Filter {
                 object.kind(),
                 object.environment().or(self.environment.as_ref()),
             ) {
-                // The policy's own line says the same, unless the flag was already off.
-                (Kind::KillSwitch, Some(environment)) if self.kind.is_none() => {
+                // The policy's own line says the same, if it has one.
+                (Kind::KillSwitch | Kind::Overlay, Some(environment)) if self.kind.is_none() => {
                     policy_then(environment)?.0 != change.version
                 }
                 (Kind::Application, _) if self.inputs.is_some() => {
@@ -321,11 +322,12 @@ impl Filter {
                         Some(_) => changes.line_before(&change.object, reached)?,
                         None => None,
                     };
-                    items.push(line(
-                        &self.view,
-                        values.read(changes, one, older)?,
-                        self.with_diffs,
-                    ));
+                    let shown = values.read(changes, one, older)?;
+                    let served = match self.with_diffs && shown.omitted.is_none() {
+                        true => served_history::around(&self.view, changes, &shown.change)?,
+                        false => None,
+                    };
+                    items.push(line(&self.view, shown, served, self.with_diffs));
                 }
             }
             if ended {
@@ -353,7 +355,7 @@ fn is_decision(change: &PendingChange, version: Version) -> bool {
     latest.is_some_and(|one| one.version == version.get() && EVENTS.contains(&one.event.as_str()))
 }
 
-/// A change as the list shows it.
+/// A change as the list shows it. Beside a rollout, its words describe the `served` policy.
 fn line(
     view: &MachineView,
     Shown {
@@ -362,6 +364,7 @@ fn line(
         after,
         omitted,
     }: Shown,
+    served: Option<[serde_json::Value; 2]>,
     with_diff: bool,
 ) -> api::AuditLine {
     let op = match (&change.value, change.previous) {
@@ -370,14 +373,21 @@ fn line(
         (Some(_), Some(_)) => "change",
     };
     let in_words = (with_diff && omitted.is_none()).then(|| {
-        let [old, new] =
-            [before.value(), after.as_ref()].map(|one| one.unwrap_or(&serde_json::Value::Null));
+        let object = stored::shown_as(&change.object);
+        let [old, new] = match &served {
+            Some(sides) => sides.each_ref(),
+            None => {
+                [before.value(), after.as_ref()].map(|one| one.unwrap_or(&serde_json::Value::Null))
+            }
+        };
         // Without the previous value, a title or a diff would claim that everything changed.
-        let is_known = change.previous.is_none() || before.value().is_some();
-        let title =
-            is_known.then(|| title::of_past(view, &change.object, change.version, [old, new]));
+        let is_known = match change.object.kind() {
+            Kind::Overlay => served.is_some(),
+            _ => change.previous.is_none() || before.value().is_some(),
+        };
+        let title = is_known.then(|| title::of_past(view, &object, change.version, [old, new]));
         match is_known {
-            true => (diff::in_view(view, &change.object, old, new).lines, title),
+            true => (diff::in_view(view, &object, old, new).lines, title),
             false => (
                 vec!["  The previous value is no longer retained".into()],
                 title,

@@ -108,7 +108,7 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
     let records = Arc::new(Wanted::from_iter(wanted.extract_if(.., is_record)));
     wanted.retain(|object, _| !object.kind().is_operational()); // They stay as they are now. (I12)
     let backed_up = Arc::new(wanted);
-    let is_forced = call.param("force") == Some("true");
+    let backup_version = call.version("backup_version")?;
     let onto = match call.param("onto").map(str::parse::<Digest>) {
         None => None,
         Some(Ok(digest)) => Some(digest),
@@ -134,12 +134,14 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
                     let last = history.replaced_by(&deletion).ok()??;
                     serde_json::from_str(&last.value?).ok()
                 };
-                let skipped = restore::adapt(&view, &mut wanted, is_forced, defaults, &deleted);
+                let adapted =
+                    restore::adapt(&view, &mut wanted, backup_version, defaults, &deleted);
                 let recorded = restore::applied_files(&view, &records, &backed_up, &wanted);
-                (Arc::new(wanted), skipped, recorded)
+                (Arc::new(wanted), adapted, recorded)
             })
         };
-        let (wanted, skipped, recorded) = skipping.await.map_err(|why| Problem::internal(&why))?;
+        let (wanted, adapted, recorded) = skipping.await.map_err(|why| Problem::internal(&why))?;
+        let skipped = adapted.notes;
         let before = request.as_ref().and_then(|id| done_before(&view, id));
         let differing = match before {
             Some(results) => made(&results, &wanted),
@@ -149,7 +151,9 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
             None => {
                 let (view, wanted) = (view.clone(), wanted.clone());
                 let look = core.compute(move || differences(&view, &wanted)).await;
-                look.map_err(|why| Problem::internal(&why))?
+                let mut differing = look.map_err(|why| Problem::internal(&why))?;
+                differing.extend(adapted.cancellations);
+                differing
             }
         };
         if dry_run || differing.is_empty() && recorded.is_empty() {
@@ -256,9 +260,10 @@ fn done_before(view: &MachineView, request: &RequestId) -> Option<Vec<WriteResul
 
 /// What writes changed; the values that they replaced are left out.
 fn made(results: &[WriteResult], wanted: &BTreeMap<ObjectId, Arc<str>>) -> Vec<Difference> {
+    let is_listed = |kind: Kind| !kind.is_operational() || kind == Kind::Overlay;
     let made = results
         .iter()
-        .filter(|result| !result.object.kind().is_operational())
+        .filter(|result| is_listed(result.object.kind()))
         .map(|result| Difference {
             object: result.object.clone(),
             now: result.previous.map(|version| (version, "".into())),

@@ -7,8 +7,7 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::removals::is_served;
-use pennon_editing::stored::document;
-use pennon_evaluator::document::Policy;
+use pennon_editing::stored::served_policy;
 use pennon_evaluator::{EnvironmentKey, HOST};
 use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 use pennon_fleet::roster::{Census, ClientState};
@@ -160,7 +159,7 @@ fn indirect_reads(view: &Machine, environment: &EnvironmentKey, flag: &str) -> O
     let policies = view.objects(Kind::Policy, Some(environment), None);
     let candidates = policies.filter(|(_, object)| object.value.contains("prerequisites"));
     let dependent = candidates.map(|(id, _)| id).find(|id| {
-        document::<Policy>(view, id).is_some_and(|policy| {
+        served_policy(view, id).is_some_and(|policy| {
             policy
                 .prerequisites
                 .iter()

@@ -255,8 +255,10 @@ impl Checks<'_> {
         let mut found = Vec::new();
         for lost in all.filter(|lost| self.covers(&lost.environment)) {
             let id = ObjectId::policy(lost.environment.parse()?, lost.flag.as_str());
-            let Some((object, policy)) =
-                self.view.object(&id).zip(stored::document(&self.view, &id))
+            let Some((object, policy)) = self
+                .view
+                .object(&id)
+                .zip(stored::served_policy(&self.view, &id))
             else {
                 continue;
             };

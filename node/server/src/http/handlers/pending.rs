@@ -222,17 +222,9 @@ fn any_writes(objects: &[ObjectId]) -> Vec<RequestedWrite> {
     objects.iter().map(write).collect()
 }
 
-/// A shorter step may end before its effect shows in a query.
-const QUERY_LAG_SECONDS: u32 = 300;
-
 /// Refuses a query that can never guard anything. After an outage of Prometheus, the first step waits instead.
 async fn try_queries(call: &Call, ramp: &Ramp) -> Result<Vec<Warning>, Problem> {
     let mut notes = Vec::new();
-    if ramp.has_query() && ramp.every_seconds < QUERY_LAG_SECONDS {
-        let message = "the data of a query lags by its scrape interval and its range, so a step of under five \
-            minutes can pass on data from before it. Failures count checks, not scrapes";
-        notes.push(Code::Rollout.warning(message.into()));
-    }
     let refused = |why: String| Err(Problem::faults(&[Fault::new("/query", why)]));
     for guard in ramp.all_guards().filter(|guard| guard.query.is_some()) {
         let Some(server) = &call.app.integrations.prometheus else {

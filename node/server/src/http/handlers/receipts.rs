@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::stored;
 use pennon_evaluator::Fault;
 use pennon_evaluator::{EnvironmentKey, Subject, Version, json_kind};
 use pennon_fleet::protocol::clients::ClientReport;
 use pennon_fleet::roster::ClientState;
 use pennon_fleet::streams::delivery::{Findings, Lag, Laggard, NodePart, environments_of};
-use pennon_raft_store::command::{Change, ObjectId};
+use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -331,18 +332,16 @@ pub(crate) async fn flag_status(call: Call) -> Result<Answer, Problem> {
         enabled,
         config_version: version,
         exposures: exposures::of_flag(core, &read.key, &flag),
-        last_change: last_change(core, [policy, ObjectId::flag(flag.shared())]).await?
+        last_change: last_change(core, &policy).await?
     });
     Ok(Answer::json(read.decided, json::text(&body)))
 }
 
-/// The newest change of any of these objects; `null` when the history has none of them any more.
-async fn last_change(
-    core: &Core,
-    objects: [ObjectId; 2],
-) -> Result<Option<api::LastChange>, Problem> {
+/// The newest change of a policy, its overlay or its flag; `null` when the history has none of them any more.
+async fn last_change(core: &Core, policy: &ObjectId) -> Result<Option<api::LastChange>, Problem> {
     let mut newest: Option<Change> = None;
-    for object in objects {
+    for kind in [Kind::Overlay, Kind::Policy, Kind::Flag] {
+        let object = policy.sibling(kind);
         let found = core.history(&object, None, 1).await;
         let found = found.map_err(|why| Problem::unread(&why))?;
         let found = found.into_iter().next();
@@ -356,7 +355,7 @@ async fn last_change(
 
 pub(super) fn shown_change(change: &Change) -> api::LastChange {
     api::LastChange {
-        kind: change.object.kind().as_str().into(),
+        kind: stored::shown_as(&change.object).kind().as_str().into(),
         version: change.version,
         updated_at: time(change.time_ms),
         updated_by: change.origin.actor.to_string(),

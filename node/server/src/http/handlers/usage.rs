@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_client::api;
 use pennon_editing::cleanup::Survey;
-use pennon_editing::stored::document;
+use pennon_editing::stored::{document, served_policy, served_since_ms};
 use pennon_evaluator::EnvironmentKey;
-use pennon_evaluator::document::{Flag, Policy};
+use pennon_evaluator::document::Flag;
 use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 use pennon_fleet::roster::{Census, ClientState};
 use pennon_fleet::usage::{Gathered, Selection};
@@ -161,16 +161,10 @@ fn items(
             } else {
                 "unused"
             };
-            let settled = view
-                .object(&policy)
-                .filter(|found| found.updated_ms.max(object.updated_ms) <= from);
-            let single_variant = settled.and_then(|_| {
-                Some(
-                    document::<Policy>(view, &policy)?
-                        .single_variant(&flag)?
-                        .into(),
-                )
-            });
+            let settled = served_since_ms(view, &policy)
+                .filter(|since_ms| *since_ms.max(&object.updated_ms) <= from);
+            let single_variant = settled
+                .and_then(|_| Some(served_policy(view, &policy)?.single_variant(&flag)?.into()));
             let services = gathered.summary.readers(id.key()).into_keys();
             let services = Vec::from_iter(services.map(Into::into));
             Some(build!(api::FlagUsage {

@@ -502,11 +502,7 @@ pub(super) const CHANGES: &[Param] = &[
 ];
 
 pub(super) const RESTORE: &[Param] = &[
-    param(
-        "force",
-        BOOLEAN,
-        "Also bring back the rules of rollouts that have moved on or ended.",
-    ),
+    ignored("force"),
     BACKUP_VERSION,
     param(
         "dry_run",

@@ -5,6 +5,7 @@
 //! describe the rest is withheld.
 
 use pennon_editing::present::{diff, title};
+use pennon_editing::stored::shown_as;
 use pennon_evaluator::{Token, TokenId};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -59,10 +60,16 @@ pub(super) struct Event {
 /// an event's id, so it must not depend on the webhook, and new types come last.
 pub(super) fn of(view: &Machine, lines: &[Entry], webhook: &Webhook) -> Vec<(usize, Event)> {
     let mut sets: Vec<Vec<&Entry>> = Vec::new();
-    for line in lines
-        .iter()
-        .filter(|line| !line.change.object.kind().is_operational())
-    {
+    for line in lines {
+        let object = &line.change.object;
+        // A step is a change of its policy, which is listed once.
+        let is_repeated = object.kind() == Kind::Overlay
+            && lines
+                .iter()
+                .any(|other| other.change.object == shown_as(object));
+        if !is_change(object.kind()) || is_repeated {
+            continue;
+        }
         match sets
             .iter_mut()
             .find(|set| set[0].change.origin == line.change.origin)
@@ -88,6 +95,11 @@ pub(super) fn of(view: &Machine, lines: &[Entry], webhook: &Webhook) -> Vec<(usi
         .collect()
 }
 
+/// Whether the lines of this kind are in the group `change`.
+pub(super) fn is_change(kind: Kind) -> bool {
+    !kind.is_operational() || kind == Kind::Overlay
+}
+
 /// Whether a change of an object could have been an event for a webhook.
 pub(super) fn may_concern(object: &ObjectId, webhook: &Webhook) -> bool {
     match object.kind() {
@@ -95,7 +107,7 @@ pub(super) fn may_concern(object: &ObjectId, webhook: &Webhook) -> bool {
         Kind::Pending => ["approval", "rollout", "pending"]
             .iter()
             .any(|group| wants(webhook, group)),
-        kind if kind.is_operational() => false,
+        kind if !is_change(kind) => false,
         _ => wants(webhook, "change") && sees_object(webhook, object),
     }
 }
@@ -167,8 +179,8 @@ fn overridden(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
         "version": first.version,
         "actor": first.origin.actor,
         "summary": match set.len() - 1 {
-            0 => format!("change the {}", first.object),
-            more => format!("change the {}, and {more} more", first.object),
+            0 => format!("change the {}", shown_as(&first.object)),
+            more => format!("change the {}, and {more} more", shown_as(&first.object)),
         },
         "detail": event.data["reason"],
         "state": "applied",
@@ -180,6 +192,7 @@ fn overridden(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
 
 fn operation(line: &Entry) -> &'static str {
     match (line.is_deleted, line.change.previous) {
+        _ if line.change.object.kind() == Kind::Overlay => "change",
         (true, _) => "delete",
         (false, None) => "create",
         (false, Some(_)) => "change",
@@ -195,8 +208,9 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
         object,
         ..
     } = &set.first()?.change;
+    let object = shown_as(object);
     let describe = |line: &&Entry| {
-        let object = &line.change.object;
+        let object = shown_as(&line.change.object);
         let mut shown = json!({"kind": object.kind().as_str(), "environment": object.environment().map(|key| key.as_str()), "key": object.key(), "op": operation(line)});
         if let Some(is_enabled) = line.is_enabled {
             shown["enabled"] = is_enabled.into();
@@ -222,7 +236,7 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
         text,
         diff: changed_lines(
             set.iter()
-                .map(|line| (line.change.object.clone(), line.diff.clone())),
+                .map(|line| (shown_as(&line.change.object), line.diff.clone())),
         ),
         data: json!({
             "version": version,

@@ -12,6 +12,7 @@ use pennon_raft_store::values::Webhook;
 use serde_json::Value;
 
 use super::events::{self, Entry, Format};
+use crate::core::served_history;
 
 /// Versions read at a time.
 const WINDOW: u64 = 64;
@@ -84,15 +85,22 @@ pub(super) fn read(
     // A large value is rebuilt from the next one, so the newest comes first.
     let entries = lines.into_iter().rev().map(|line| {
         let kind = line.change.object.kind();
-        let is_deleted = line.change.value.is_none() && !line.omits_value;
+        // The end of a rollout changes its policy, and does not delete that.
+        let is_deleted = line.change.value.is_none() && !line.omits_value && kind != Kind::Overlay;
         let is_enabled = match kind {
+            Kind::Overlay => {
+                let policy = line.change.object.sibling(Kind::Policy);
+                let then = changes.as_of(&policy, line.change.version)?;
+                let now = || Some(view.object(&policy)?.value.clone());
+                then.map_or_else(now, |then| then.value)
+            }
             // The line omits a large value, and such a flag has the most customers.
             Kind::Policy => changes.resolve(line.clone())?.value,
             _ => None,
         };
         let is_enabled = is_enabled.and_then(|text| document::is_enabled(&text));
         let diff = match is_enabled {
-            _ if format == Format::Json || is_deleted || kind.is_operational() => Vec::new(),
+            _ if format == Format::Json || is_deleted || !events::is_change(kind) => Vec::new(),
             Some(is_on) => diff_of(view, changes, &line)?.unwrap_or_else(|| {
                 let state = if is_on { "on" } else { "off" };
                 vec![format!(
@@ -123,6 +131,15 @@ pub(super) fn read(
 /// `None` if a value is large or no longer retained. Of new objects, only a policy or a segment says who is affected.
 fn diff_of(view: &Machine, changes: &Changes, line: &Line) -> io::Result<Option<Vec<String>>> {
     let change = &line.change;
+    if !line.is_large()
+        && let Some([before, after]) = served_history::around(view, changes, change)?
+    {
+        let policy = change.object.sibling(Kind::Policy);
+        return Ok(Some(diff::in_view(view, &policy, &before, &after).lines));
+    }
+    if change.object.kind() == Kind::Overlay {
+        return Ok(None);
+    }
     let value = |line: &Line| {
         serde_json::from_str::<Value>(line.change.value.as_deref().filter(|_| !line.is_large())?)
             .ok()

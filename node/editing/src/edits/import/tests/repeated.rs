@@ -231,11 +231,13 @@ fn a_managed_policy_only_takes_the_vendors_off() {
     let world = imported(&flags(json!({"f": {}})));
     let environment = "prod".parse().unwrap();
     let mut existing = Existing::of(&world.machine, &environment);
-    let rollout = Owner::Rollout {
-        key: "p1".into(),
-        rule_id: "r".into(),
-    };
-    existing.rollouts.insert(policy("prod", "f"), rollout);
+    let rollout = json!({
+        "writes": [{"kind": "policy", "environment": "prod", "key": "f", "op": "rollout"}],
+        "rollout": {"steps": [10, 100], "every_seconds": 60, "variant": "true", "control": "false"},
+        "step": 1,
+    });
+    let rollout = serde_json::from_value(rollout).unwrap();
+    existing.pending.insert("p1".into(), rollout);
     let options = options(&flags(json!({})), "prod force prune source=default");
     for (file, status, switches) in [
         (

@@ -413,8 +413,10 @@ impl Side {
         let mut wanted =
             Wanted::from_iter(objects.map(|(object, found)| (object.clone(), found.value.clone())));
         let machine = &self.world.machine;
-        restore::adapt(machine, &mut wanted, false, DEFAULT_LIMITS, &|_| None);
-        let differing = differences(machine, &wanted);
+        let version = Some(self.saved.version());
+        let adapted = restore::adapt(machine, &mut wanted, version, DEFAULT_LIMITS, &|_| None);
+        let mut differing = differences(machine, &wanted);
+        differing.extend(adapted.cancellations);
         let writes = differing.iter().map(Difference::to_write).collect();
         self.world.restore(writes).map(drop)
     }

@@ -193,8 +193,8 @@ impl Editor {
         Ok(false)
     }
 
-    /// Whether a rollout had turned the flag on, and was taken back after the disable. The policy then has the default
-    /// from before the rollout, which was never served (E3).
+    /// Whether a rollout had turned the flag on, and was taken back after the disable. Its rules were then
+    /// served only beside that rollout (E3).
     fn has_lost_its_launch(&self, policy: &ObjectId, disabled_at: u64) -> bool {
         rollouts::of(&self.view, policy).any(|rollout| {
             let is_launch = rollout

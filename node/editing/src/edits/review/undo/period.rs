@@ -6,11 +6,10 @@ use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Limits};
-use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
-use pennon_raft_store::level::FEATURE_LEVEL;
+use pennon_raft_store::command::{Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::machine::{project_in, refuses_more_subjects};
 use pennon_raft_store::plan::{DraftBatch, Request, RequestedWrite, lifted};
-use pennon_raft_store::values::{PendingAction, PendingChange, PendingState, StoredValue};
+use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 use serde_json::Value;
 
 use super::{Editor, UndoScope, not_revived};
@@ -22,6 +21,7 @@ use crate::kinds::KindSpec;
 use crate::managed::{self, Owner, Owners};
 use crate::present::title;
 use crate::removals::Cause;
+use crate::rollouts::Running;
 use crate::warnings::Naming;
 use crate::{bookkeeping, shell, stored};
 
@@ -65,7 +65,6 @@ impl Editor {
             let mut value = undo.earlier_value(object);
             if let (Kind::Policy, Some((version, _))) = (object.kind(), &earlier.changed[object])
                 && self.is_selected(&undo, object)
-                && managed::rollout(&self.view, object).is_none()
             {
                 value = self.standing(
                     object,
@@ -111,23 +110,19 @@ impl Editor {
         undo: &mut PeriodUndo<'_>,
     ) -> Result<Vec<RequestedWrite>, EditError> {
         let mut cancellations = Vec::new();
-        // A pending change cannot hold a cancellation, and a leader of the previous release takes one only by itself.
-        // The undo then leaves those flags, and names the command for each.
-        if self.deferral.waits() || self.view.level() < FEATURE_LEVEL {
-            return Ok(cancellations);
-        }
-        let view = self.view.clone();
-        for policy in undo.earlier.changed.keys() {
-            let begun = view
-                .pending_on(policy)
-                .find(|(_, change)| change.started() > Some(undo.earlier.version.get()));
-            let Some((key, change)) = begun.filter(|_| self.is_selected(undo, policy)) else {
+        for object in undo.earlier.changed.keys() {
+            let policy = stored::shown_as(object);
+            let Some(rollout) = Running::of(&self.view, &policy) else {
                 continue;
             };
-            self.check_access(policy)?;
-            let cancel = PendingAction::Cancel.into_write(key, Expected::Any);
-            let message = format!("this also cancels {key} ({})", change.summary());
-            undo.edited.notes.push(note(message));
+            if rollout.started <= undo.earlier.version.get() || !self.is_selected(undo, &policy) {
+                continue;
+            }
+            self.check_access(&policy)?;
+            // Otherwise the undo leaves that flag, and names the command.
+            let Some(cancel) = self.cancellation(&rollout, &mut undo.edited.notes) else {
+                continue;
+            };
             let mut draft = DraftBatch::on(&self.view).at(self.now_ms);
             draft.plan(&Request::new(
                 vec![cancel.clone()],
@@ -168,10 +163,6 @@ impl Editor {
         preview.changes = changes;
         preview.base = rest.base;
         preview.summary = None;
-        // It has the rules of the cancelled rollouts removed on purpose.
-        preview
-            .warnings
-            .retain(|one| !one.is(Code::ManagedRuleChanged));
         preview.warnings.splice(0..0, undo.edited.notes.clone());
         Ok(preview)
     }
@@ -187,6 +178,15 @@ impl Editor {
         current: &Value,
         undo: &mut PeriodUndo<'_>,
     ) {
+        // The steps of a rollout stay taken.
+        if object.kind() == Kind::Overlay {
+            let policy = object.sibling(Kind::Policy);
+            let rollout = managed::rollout(&self.view, &policy);
+            if let Some(owner) = rollout.filter(|_| self.is_selected(undo, &policy)) {
+                undo.leave_running(&policy, &owner);
+            }
+            return;
+        }
         let text = undo.earlier.changed[object]
             .as_ref()
             .map(|(_, text)| &**text);
@@ -379,6 +379,13 @@ impl Editor {
         if let Some(owner) = Owners::of(view, object, rules).0.first() {
             return undo.leave_running(object, owner);
         }
+        if let Some(rollout) = Running::of(view, object) {
+            let began_since = rollout.started > undo.earlier.version.get();
+            let lapses = rollout.lapses_with(Policy::from_json(&then).ok().as_ref());
+            if began_since || lapses || view.has_step_in(object) {
+                return undo.leave_running(object, &rollout.owner());
+            }
+        }
         let Ok(mut policy) = Policy::from_json(&then) else {
             return self.undo_launch(object, undo);
         };
@@ -469,7 +476,11 @@ impl PeriodUndo<'_> {
     }
 
     fn leave_running(&mut self, policy: &ObjectId, owner: &Owner) {
-        self.explain(policy, &format!("{owner} is running"));
+        let message = format!("the {policy} has changed, and is left alone: {owner} is running");
+        // The policy and its overlay can both have changed.
+        if self.edited.notes.iter().all(|one| one.message != message) {
+            self.edited.notes.push(note(message));
+        }
         match owner {
             Owner::Rollout { .. } => self.add_command("rollout cancel", policy),
             Owner::Experiment { key } => {
