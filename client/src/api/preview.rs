@@ -204,6 +204,9 @@ api_types! {
         base?: u64,
         /// Identifies the writes and what this review has read. A write with `reviewed` set to it fails if either differs.
         fingerprint?: String,
+        /// Identifies the rules that typed edits name by their position. If a later review of the same edits has another value,
+        /// the rules have moved, and its changes are not what was meant.
+        named_rules?: String,
         /// The version of the newest kill switch on a flag that it writes.
         newest_kill_switch?: u64,
         /// True if it only disables, cancels, pauses or revokes. It is then never gated, and has no fingerprint.

@@ -167,6 +167,32 @@ fn an_edit_is_reviewed_again() {
 }
 
 #[test]
+fn a_position_never_comes_to_mean_another_rule() {
+    for command in [
+        "rule remove f 2",
+        "rule edit f 2 --serve off",
+        "rule move f 1 --to 2",
+        "flag rollout f on=50 --rule 2",
+    ] {
+        let node = node();
+        let add = |serve: &str, when: &str| {
+            let line = format!("rule add f -e p --serve {serve} --when");
+            node.run_with(&line, &[when]).exits(0);
+        };
+        add("on", "plan in pro");
+        add("on", "country in DE");
+        let mut session = Session::start(&node, &format!("{command} -e p --live 0s --reason why"));
+        session.question();
+        add("off", "country in FR");
+        let version = newest_version(&node);
+        session.answer("y\n");
+        let status = eventually("its end", || session.child.try_wait().unwrap());
+        assert_eq!(status.code(), Some(4), "{command}");
+        assert_eq!(newest_version(&node), version, "{command}");
+    }
+}
+
+#[test]
 fn a_whole_value_or_a_switch_is_reviewed_again() {
     let put = format!("{PUT} --live 0s");
     check(&[

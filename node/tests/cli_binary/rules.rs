@@ -37,6 +37,63 @@ fn one_condition_changes_and_the_others_stay() {
     .exits(2);
 }
 
+fn variant(node: &Single, attributes: &str) -> serde_json::Value {
+    let line = format!("eval f -e a --subject u -o json {attributes}");
+    node.run(&line).json()["variant"].clone()
+}
+
+#[test]
+fn a_repeated_block_moves_before_a_rule_that_passes_it() {
+    let node = node(&["flag rollout f on=0 -e a", "flag enable f -e a"]);
+    let block = || node.run_with("rule add f -e a --serve off --when", &["country in FR"]);
+    block().exits(0);
+    node.run_with(
+        "rule add f -e a --serve on --position 1 --when",
+        &["tier in vip"],
+    )
+    .exits(0);
+    assert_eq!(variant(&node, "--attr country=FR --attr tier=vip"), "on");
+    block().complains_or_prints("moves to position 1");
+    assert_eq!(variant(&node, "--attr country=FR --attr tier=vip"), "off");
+    block().complains_or_prints("so none is added");
+}
+
+#[test]
+fn a_decimal_with_a_trailing_zero_is_also_a_number() {
+    let node = node(&["flag rollout f on=0 -e a", "flag enable f -e a"]);
+    for when in ["price in 9.90, 10.00, 100.", "app_version in 1.10"] {
+        node.run_with("rule add f -e a --serve on --when", &[when])
+            .exits(0);
+    }
+    for (attribute, expected) in [
+        ("price=9.9", "on"),
+        ("price=10", "on"),
+        ("price=1", "off"),
+        ("price=100", "off"),
+        ("app_version=1.1", "off"),
+    ] {
+        let served = variant(&node, &format!("--attr {attribute}"));
+        assert_eq!(served, expected, "{attribute}");
+    }
+}
+
+#[test]
+fn a_moved_bound_claims_neither_a_gain_nor_a_loss_that_nobody_has() {
+    let node = node(&["flag rollout f on=0 -e a", "flag enable f -e a"]);
+    node.run_with("rule add f -e a --serve on --when", &["age >= 18"])
+        .exits(0);
+    for (condition, expected) in [
+        ("age >= 21", "Takes it from some users where age is ≥ 18."),
+        (
+            "age >= 16",
+            "Gives it to some users where age is ≥ 16. No loss was found.",
+        ),
+    ] {
+        let edited = node.run_with("rule edit f 1 -e a -o json --condition", &[condition]);
+        assert_eq!(edited.json()["movers"]["sentence"], expected);
+    }
+}
+
 #[test]
 fn the_rules_of_a_segment_are_edited_and_its_members_stay() {
     let node = node(&["segment add s u1 -e a"]);

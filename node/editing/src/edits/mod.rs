@@ -17,6 +17,7 @@ mod journey;
 mod mistakes;
 pub(crate) mod notes;
 pub mod percentages;
+pub mod positions;
 mod promote;
 pub mod review;
 pub(crate) mod rule_shares;

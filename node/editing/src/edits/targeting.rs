@@ -10,6 +10,7 @@ use pennon_evaluator::lint::Warning;
 use super::buckets::Place;
 use super::conditions::{self, Conditions};
 use super::percentages::{self, Split};
+use super::positions::NamedRules;
 use super::{EditError, note};
 use crate::managed::{Owner, Owners};
 use crate::present::words;
@@ -135,10 +136,11 @@ impl Targeting {
                 let names_variant = matches!(serve, Choice::Variant(_));
                 let mut rule = Rule::new(when, self.serve(serve)?);
                 rule.id = id;
+                let blocks = names_variant && is_block(&rule, &self.flag);
                 if let Some(at) = self.find_equal(&rule) {
-                    return Ok(vec![already_has(at)]);
+                    return self.repeat(at, position, blocks);
                 }
-                let usual = match names_variant && is_block(&rule, &self.flag) {
+                let usual = match blocks {
                     true => block_point(&self.policy.rules, &self.flag),
                     false => insertion_point(&self.policy.rules, &self.owners),
                 };
@@ -206,6 +208,29 @@ impl Targeting {
         Ok(Vec::new())
     }
 
+    /// The rules by whose position an edit says what it means.
+    pub(super) fn named_by_position(&self, edit: &Edit) -> NamedRules {
+        let (rule, position) = match edit {
+            Edit::AddRule { position, .. } => (None, *position),
+            Edit::MoveRule { rule, position } => (Some(rule), Some(*position)),
+            Edit::ChangeRule { rule, .. } | Edit::RemoveRule(rule) => (Some(rule), None),
+            Edit::Rollout { rule, .. } => (rule.as_ref(), None),
+            _ => (None, None),
+        };
+        let rules = &self.policy.rules;
+        let mut named = NamedRules::default();
+        if let Some(name) = rule
+            && let Ok(at) = find_rule(rules, name)
+            && rules[at].id.as_ref() != Some(name)
+        {
+            named.add(rules[at].id.as_deref(), &rules[at].when);
+        }
+        if let Some(before) = position.and_then(|position| rules.get(position.checked_sub(2)?)) {
+            named.add(before.id.as_deref(), &before.when);
+        }
+        named
+    }
+
     /// The targets and rules that serve a variant.
     pub(super) fn sources_of(&self, variant: &str) -> Vec<String> {
         let is_targeted = self.policy.targets.iter().any(|one| one.variant == variant);
@@ -263,6 +288,33 @@ impl Targeting {
         insert(&mut self.policy.rules, rule, position)?;
         self.new_split = Some(Some(position - 1));
         Ok(())
+    }
+
+    /// Adds the rule at an index again. It moves only if it is not where it was asked for, or no longer blocks everyone.
+    fn repeat(
+        &mut self,
+        at: usize,
+        position: Option<usize>,
+        blocks: bool,
+    ) -> Result<Vec<Warning>, EditError> {
+        let rules = &mut self.policy.rules;
+        let wanted = match position {
+            // The last position of a new rule is one past that of a present one.
+            Some(position) if position == rules.len() + 1 => rules.len(),
+            Some(position) => position,
+            None if blocks => at.min(block_point(rules, &self.flag)) + 1,
+            None => at + 1,
+        };
+        if wanted == at + 1 {
+            return Ok(vec![already_has(at)]);
+        }
+        let rule = rules.remove(at);
+        insert(rules, rule, wanted)?;
+        let message = format!(
+            "rule {} is the same, so it moves to position {wanted}",
+            at + 1
+        );
+        Ok(vec![note(message)])
     }
 
     /// The ordinary rule that has the conditions and the result of a new one, and its id if it has one.

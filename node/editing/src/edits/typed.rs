@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::buckets::Layout;
 use super::conditions::{self, Conditions};
 use super::percentages::Split;
+use super::positions::NamedRules;
 use super::review::Editor;
 use super::targeting::{Choice, Edit, Targeting, initial_policy};
 use super::{EditError, copies, invalid, note, notes};
@@ -37,6 +38,7 @@ pub struct Applied {
     /// The policy that was edited, if scheduled changes lead to it.
     pub base: Option<Value>,
     pub notes: Vec<Warning>,
+    pub named: NamedRules,
 }
 
 /// The warning about a scheduled edit without an effect.
@@ -243,7 +245,9 @@ impl PolicyEdits {
         };
         let start = targeting.policy.clone();
         let mut values = BTreeMap::new();
+        let mut named = NamedRules::default();
         for edit in edits {
+            named.extend(&targeting.named_by_position(&edit));
             let shares = RuleShare::stored(view, object, &targeting.policy);
             if let Some((edited, environment)) = targeting
                 .edit_share(&shares, &edit)?
@@ -290,6 +294,7 @@ impl PolicyEdits {
             values,
             base,
             notes,
+            named,
         })
     }
 }

@@ -30,7 +30,12 @@ pub fn fill(clause: &mut Clause, text: &str) -> Result<Option<Warning>, EditErro
         if !is_quoted {
             unquoted.push(word.clone());
         }
-        match typed(&word) {
+        // A price is written with all its decimals. The zero of a version is a digit.
+        let shortest = match word.contains('.') && op == Op::In && !clause.is_on_version() {
+            true => word.trim_end_matches('0').trim_end_matches('.'),
+            false => &word,
+        };
+        match typed(&word).or_else(|| typed(shortest).filter(|_| word.parse::<Number>().is_ok())) {
             Some(typed) if op.is_temporal() => clause.values.push(typed),
             // Applications may pass either type.
             Some(typed) if op == Op::In && !is_quoted && !clause.is_on_key() => {

@@ -3,8 +3,8 @@
 //! "Users where" claims something of all who match, so it needs a proof that nothing else decides for any of them.
 //! Without one, the sentence names what may.
 
-use pennon_evaluator::SUBJECT_KEY;
 use pennon_evaluator::document::{Clause, Flag, Policy, Rule};
+use pennon_evaluator::{Op, SUBJECT_KEY};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
@@ -206,12 +206,12 @@ pub(super) fn describe([old, new]: &[Side<'_>; 2]) -> Option<String> {
 fn changed_audiences<'r>(old: &'r [Rule], new: &'r [Rule]) -> Option<Vec<&'r [Clause]>> {
     let added = Vec::from_iter(new.iter().filter(|rule| !old.contains(rule)));
     let removed = Vec::from_iter(old.iter().filter(|rule| !new.contains(rule)));
-    // A rule that was narrowed keeps a part of its audience, and no condition describes the rest.
-    let is_narrowed = |gone: &&Rule| {
-        let mut narrower = added.iter();
-        narrower.any(|rule| covers(&gone.when, &rule.when) && !covers(&rule.when, &gone.when))
+    // A rule that was narrowed or shifted keeps a part of its audience, and no condition describes the rest.
+    let keeps_a_part = |gone: &&Rule| {
+        let mut successors = added.iter().filter(|rule| !covers(&rule.when, &gone.when));
+        successors.any(|rule| covers(&gone.when, &rule.when) || may_overlap(&gone.when, &rule.when))
     };
-    if removed.iter().any(is_narrowed) {
+    if removed.iter().any(keeps_a_part) {
         return None;
     }
     let mut changed = [added, removed].concat();
@@ -230,6 +230,31 @@ fn changed_audiences<'r>(old: &'r [Rule], new: &'r [Rule]) -> Option<Vec<&'r [Cl
         }
     }
     Some(audiences)
+}
+
+/// Whether both test a common attribute, and no two lists of values evidently exclude each other.
+fn may_overlap(one: &[Clause], other: &[Clause]) -> bool {
+    let mut has_common_attribute = false;
+    for ours in one {
+        for theirs in other
+            .iter()
+            .filter(|clause| clause.attribute == ours.attribute)
+        {
+            let are_lists = [ours, theirs]
+                .iter()
+                .all(|clause| clause.op == Op::In && !clause.negate);
+            if are_lists
+                && !ours
+                    .values
+                    .iter()
+                    .any(|value| theirs.values.contains(value))
+            {
+                return false;
+            }
+            has_common_attribute |= ours.attribute.is_some();
+        }
+    }
+    has_common_attribute
 }
 
 fn of_everyone(before: &Served<'_>, after: &Served<'_>) -> String {

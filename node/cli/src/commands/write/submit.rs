@@ -4,6 +4,7 @@
 
 use pennon_client::admin::Response;
 use pennon_client::api::{LiveReview, PendingWritten, Preview};
+use pennon_editing::edits::positions::NamedRules;
 use pennon_evaluator::Code;
 use serde_json::Value;
 
@@ -118,6 +119,7 @@ pub async fn submit<S: Submission>(
 ) -> Result<Submitted<S::Written>, Failure> {
     let mut args = args.clone();
     let mut first_kill_switch = None;
+    let mut first_named_rules = None;
     let mut outdated: Option<Failure> = None;
     let mut was_asked = false;
     for _ in 0..=REPEATS_MAX {
@@ -130,6 +132,10 @@ pub async fn submit<S: Submission>(
         let kill_switch = review.preview.newest_kill_switch;
         if !asks && kill_switch > *first_kill_switch.get_or_insert(kill_switch) {
             return Err(stopped_by_kill_switch(outdated));
+        }
+        let named_rules = &review.preview.named_rules;
+        if named_rules != first_named_rules.get_or_insert_with(|| named_rules.clone()) {
+            return Err(Failure::new(Exit::Conflict, NamedRules::MOVED));
         }
         show(context, &args, submission, &mut review.preview, asks)?;
         let Some(question) = question else {

@@ -75,11 +75,25 @@ impl Editor {
         edits: PolicyEdits,
     ) -> Result<api::Preview, EditError> {
         let actions = self.sparing(object, &edits);
+        let applied = self.apply_edits(object, edits, self.deferral.at_ms)?;
+        let named_rules = applied.named.fingerprint();
+        let mut preview = self.review_applied(object, applied, actions)?;
+        preview.named_rules = named_rules;
+        Ok(preview)
+    }
+
+    fn review_applied(
+        &self,
+        object: &ObjectId,
+        applied: Applied,
+        actions: Vec<RequestedWrite>,
+    ) -> Result<api::Preview, EditError> {
         let Applied {
             values,
             base,
             notes,
-        } = self.apply_edits(object, edits, self.deferral.at_ms)?;
+            ..
+        } = applied;
         let (Some(base), true) = (base, values.contains_key(object)) else {
             let values = values.into_iter().collect();
             return self.review_with(Edited { values, notes }, actions, Naming::None, None);

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::Editor;
 use crate::edits::conditions::{self, Conditions};
+use crate::edits::positions::NamedRules;
 use crate::edits::targeting::{already_has, insert};
 use crate::edits::typed::{check_all_taken, required};
 use crate::edits::{EditError, Edited, invalid, note};
@@ -27,10 +28,24 @@ impl Editor {
             }
             written => Segment::from_json(written)?,
         };
+        let named = named_by_position(&edit.edit, &segment.rules);
         apply(edit.edit, &mut segment.rules, &mut notes)?;
         let values = vec![(object, segment.to_json_like(&written))];
-        self.review(Edited { values, notes })
+        let mut preview = self.review(Edited { values, notes })?;
+        preview.named_rules = named.fingerprint();
+        Ok(preview)
     }
+}
+
+/// The order of a segment's rules decides nothing, so only the rule that is edited counts.
+fn named_by_position(given: &TargetingEdit, rules: &[SegmentRule]) -> NamedRules {
+    let mut named = NamedRules::default();
+    if let Some(Ok(position @ 1..)) = given.rule.as_deref().map(str::parse::<usize>)
+        && let Some(rule) = rules.get(position - 1)
+    {
+        named.add(None, &rule.when);
+    }
+    named
 }
 
 fn apply(

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::edits::positions::NamedRules;
 use pennon_editing::edits::typed::{Applied, PolicyEdits, nothing_scheduled};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Outcome};
@@ -25,6 +26,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let body: api::TargetingEdits = changes::read_body(&call, preview::parse).await?;
     let policy = ObjectId::policy(call.environment()?, call.flag()?.shared());
     let mut retries = 0..RETRIES_MAX;
+    let mut first = None;
     loop {
         let view = read::environment(&call, Consistency::Linearizable, None)
             .await?
@@ -41,6 +43,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             return Err(Problem::conflict(&policy, expected, found, None));
         }
         let (applied, actions) = apply(&call, &view, &policy, body.edits.clone()).await?;
+        let (read, named) = first.get_or_insert_with(|| (found, applied.named.clone()));
+        if applied.named != *named {
+            let expected = read.map_or(Expected::Absent, Expected::At);
+            let conflict = Problem::conflict(&policy, expected, found, None);
+            return Err(conflict.reworded(NamedRules::MOVED.to_owned()));
+        }
         match submit(&call, &view, &policy, applied, actions).await {
             // With `reviewed`, the caller has agreed only to what the edits did then.
             Err(problem)
@@ -111,6 +119,7 @@ async fn submit(
         values,
         base,
         mut notes,
+        ..
     } = applied;
     let unchanged = |object: &ObjectId| {
         view.object(object)
