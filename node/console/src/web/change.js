@@ -305,11 +305,15 @@ function announce(plan, written, { at, approval }, reviewed) {
     ...one,
     pointer: one.pointer?.replace(/^\/\d+(\/value)?/, ''),
   }));
-  const waits = (approval === 'request' && 'Approval requested') || (at && 'Scheduled');
-  const when =
-    approval === 'request'
-      ? "It waits for another person's approval."
-      : `It is due on ${zonedTime(at)}.`;
+  let waits = at && 'Scheduled';
+  let when = at && `It is due on ${zonedTime(at)}.`;
+  if (['paused', 'suspended'].includes(written.state)) {
+    waits &&= 'Moved';
+    when = `It stays ${written.state}, and runs only once it is resumed.`;
+  } else if (approval === 'request') {
+    waits = 'Approval requested';
+    when = "It waits for another person's approval.";
+  }
   const [, place] = location.hash.split(/[/?]/);
   const saved = `Saved as version ${version}${approval === 'override' ? ', overriding the approval' : ''}`;
   showSaved(

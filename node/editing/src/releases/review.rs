@@ -258,6 +258,13 @@ impl Review<'_> {
                 ));
             }
         }
+        let is_off = |policy| stored::policy(view, &policy).is_some_and(|one| !one.enabled);
+        if change.step > 0 && change.objects().any(is_off) {
+            note(
+                "its flag is off, so it cannot continue; enable the flag, and then resume it"
+                    .into(),
+            );
+        }
         if change.only_disables()
             && change.at_ms.is_some()
             && change.state == PendingState::AwaitingApproval
@@ -340,8 +347,12 @@ impl Review<'_> {
     fn writes(&self, effects: &BTreeMap<ObjectId, PendingEffect>) -> Vec<RequestedWrite> {
         let writes = self.change.writes.iter().filter_map(|write| {
             let object = write.object()?;
+            // Only the first step of a rollout turns its flag on.
+            if self.change.step > 0 || self.change.shortcut.is_some() {
+                return None;
+            }
             // The rule that a rollout writes needs no check.
-            if write.op == PendingOp::Rollout || self.change.shortcut.is_some() {
+            if write.op == PendingOp::Rollout {
                 return Some(RequestedWrite::new(
                     object,
                     Operation::Enable(true),
@@ -447,6 +458,10 @@ fn ramp_lines(
         }
         Outline::from(labelled(flag, before)).diff(&labelled(flag, after).into())
     });
+    // The edit of its start is past, and would read as what a resume does.
+    if change.step > 0 && change.state.is_open() {
+        lines.clear();
+    }
     lines.extend(
         wording::plan(flag, ramp, &change.definitions)
             .iter()

@@ -9,12 +9,11 @@ import { hint, notice } from '../ui/layout.js';
 import { ruleSentence } from '../ui/sentences.js';
 /** @import { Json } from '../store.js' */
 
-/** The last description of each managed rule in a draft, which may outlive its owner. @type {WeakMap<Json, Json>} */
+/** The last description of each experiment's rule in a draft, which may outlive its experiment. @type {WeakMap<Json, Json>} */
 const lastOwners = new WeakMap();
 
 /** @type {(owner: Json, rule: Json) => boolean} */
-const owns = (owner, rule) =>
-  owner.rollout ? rule.id === owner.id : rule.serve?.rollout?.experiment?.key === owner.experiment;
+const owns = (owner, rule) => rule.serve?.rollout?.experiment?.key === owner.experiment;
 
 /** @type {(policy?: Json) => Json[]} */
 const rulesOf = (policy) => policy?.rules ?? [];
@@ -23,23 +22,25 @@ const rulesOf = (policy) => policy?.rules ?? [];
 export const ownersIn = (description) =>
   rulesOf(description).filter((rule) => rule.rollout || rule.experiment);
 
-/** @param {string} env @param {Json} [description] @param {Json} [saved] The policy. */
-export function managedParts(env, description, saved) {
-  const owners = ownersIn(description);
-  const rollout = owners.find((owner) => owner.rollout);
-  const link = (/** @type {Json} */ owner) =>
-    h(
-      'a',
-      { href: addressOf(env, owner) },
-      owner.rollout ? `rollout ${owner.rollout}` : `experiment ${owner.experiment}`,
-    );
+/** @type {(env: string, owner: Json) => HTMLElement} */
+const link = (env, owner) =>
+  h(
+    'a',
+    { href: addressOf(env, owner) },
+    owner.rollout ? `rollout ${owner.rollout}` : `experiment ${owner.experiment}`,
+  );
+
+/** @type {(env: string, owner: Json, rule: Json) => unknown} */
+const view = (env, owner, rule) => [
+  h('p', null, ruleSentence({ ...rule, serve: { variant: owner.serves } }, { env })),
+  hint('Managed by ', link(env, owner), '.'),
+];
+
+/** The rules of experiments. @param {string} env @param {Json} [description] @param {Json} [saved] The policy. */
+export function experimentParts(env, description, saved) {
+  const owners = rulesOf(description).filter((rule) => rule.experiment);
   const savedRules = (/** @type {Json} */ owner) =>
     rulesOf(saved).filter((rule) => owns(owner, rule));
-  /** @type {(owner: Json, rule?: Json) => unknown} */
-  const view = (owner, rule = savedRules(owner)[0]) => [
-    h('p', null, ruleSentence({ ...rule, serve: { variant: owner.serves } }, { env })),
-    hint('Managed by ', link(owner), '.'),
-  ];
   const ownerOf = (/** @type {Json} */ rule) => {
     const running = owners.find((owner) => owns(owner, rule));
     if (running) lastOwners.set(rule, running);
@@ -55,9 +56,9 @@ export function managedParts(env, description, saved) {
       const owner = ownerOf(rule);
       if (!owner) return undefined;
       if (!owners.includes(owner))
-        return hint('The ', link(owner), ' has ended. Saving does not restore its rule.');
+        return hint('The ', link(env, owner), ' has ended. Saving does not restore its rule.');
       return [
-        view(owner, rule),
+        view(env, owner, rule),
         !rulesOf(base).some((old) => isSame(old, rule)) &&
           notice('The JSON of your draft changes this rule.'),
       ];
@@ -66,16 +67,35 @@ export function managedParts(env, description, saved) {
     added: (policy, base) =>
       missingFrom(policy)
         .filter((owner) => missingFrom(base).includes(owner))
-        .map((owner) => view(owner)),
+        .map((owner) => view(env, owner, savedRules(owner)[0])),
+  };
+}
+
+/** The rules in drafts that a rollout follows. They stay so while their conditions are edited. @type {WeakMap<Json, string>} */
+const followedBy = new WeakMap();
+
+/** What a running rollout lays over the policy. @param {string} env @param {Json} [description] @param {Json} [saved] The policy. */
+export function rolloutParts(env, description, saved) {
+  const index = rulesOf(description).findIndex((rule) => rule.rollout);
+  const step = rulesOf(description)[index];
+  /** @type {Json | undefined} */
+  const followed = rulesOf(saved)[index];
+  return {
+    /** The rule that it adds after those of the policy. */
+    added: step && !followed ? [view(env, step, rulesOf(description?.served_policy)[index])] : [],
+    /** Says what the rule that it follows serves meanwhile. @param {Json} rule */
+    remark(rule) {
+      if (!followed) return undefined;
+      if (isSame(rule, followed)) followedBy.set(rule, step.rollout);
+      if (followedBy.get(rule) !== step.rollout) return undefined;
+      return hint('While ', link(env, step), ' runs, this rule serves ', h('b', null, step.serves), '.');
+    },
     /** A default that the draft has changed keeps its fields. @type {(policy: Json, base: Json, fields: unknown) => unknown} */
     default(policy, base, fields) {
-      if (!rollout) return fields;
-      if (!isSame(policy.default, base.default))
-        return [
-          notice('Your draft changes the default, which ', link(rollout), ' manages.'),
-          fields,
-        ];
-      return view({ ...rollout, serves: description?.default }, {});
+      const owner = { rollout: description?.default_rollout, serves: description?.default };
+      if (!owner.rollout) return fields;
+      if (isSame(policy.default, base.default)) return view(env, owner, {});
+      return [notice('Your draft changes the default, which ', link(env, owner), ' manages.'), fields];
     },
   };
 }

@@ -24,7 +24,7 @@ import { splitBar } from '../ui/plots.js';
 import { review } from '../ui/review.js';
 import { mayEdit } from '../session.js';
 import { ruleActions } from './actions.js';
-import { managedParts, ownersIn } from './managed.js';
+import { experimentParts, ownersIn, rolloutParts } from './managed.js';
 import { addButton, removeButton, rulesCard } from './rules.js';
 import { ruleSuggestions } from './suggestions.js';
 /** @import { Item, Json } from '../store.js' */
@@ -254,7 +254,7 @@ export async function targeting(page, flag) {
   const saved = () => policies.get(flag.key)?.value;
   const returning = await returnButton(page, flag);
   const hooks = {
-    dependsOn: () => [ownersIn(page.result), definition().variants],
+    dependsOn: () => [ownersIn(page.result), page.result?.default_rollout, definition().variants],
     completed: withMovedTargets,
     isPlaceholder: (/** @type {Item} */ { version }) =>
       version === page.result?.placeholder_version,
@@ -267,7 +267,8 @@ export async function targeting(page, flag) {
       const config = definition();
       const variants = variantOptions(config);
       const variant = suggested(config);
-      const managed = managedParts(page.env, page.result, saved());
+      const experiments = experimentParts(page.env, page.result, saved());
+      const rollout = rolloutParts(page.env, page.result, saved());
       /** @type {Json[][]} */
       const [prerequisites, targets] = [policy.prerequisites ?? [], policy.targets ?? []];
       return [
@@ -306,18 +307,19 @@ export async function targeting(page, flag) {
           addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
         ),
         rulesCard(policy, [...segments.keys()], redraw, {
-          outcome: (rule) => serveFields(rule, 'serve', config, redraw, page.result?.bucket_by),
+          outcome: (rule) => !rollout.remark(rule) && serveFields(rule, 'serve', config, redraw, page.result?.bucket_by),
           wording: { env: page.env, flag: config },
           actions: (rule) => ruleActions(page, flag, rule, saved()?.rules ?? []),
           suggestions,
           template: { serve: { variant }, position: 'auto' },
-          managed: (rule) => managed.rule(rule, base),
-          added: managed.added(policy, base),
+          managed: (rule) => experiments.rule(rule, base),
+          added: [...experiments.added(policy, base), ...rollout.added],
+          remark: (rule) => rollout.remark(rule),
         }),
         card(
           'Default rule',
           hint('For the subjects that no rule matches.'),
-          managed.default(
+          rollout.default(
             policy,
             base,
             serveFields(policy, 'default', config, redraw, page.result?.bucket_by),

@@ -280,6 +280,7 @@ const ruleBox = (at, actions, ...content) =>
  * @property {(rule: Json) => MenuItem[]} [actions]
  * @property {Json} [template] What a new rule does.
  * @property {(rule: Json) => unknown} [managed] Draws a rule that is read-only, and nothing for the others.
+ * @property {(rule: Json) => unknown} [remark] Draws a line below the sentence of a rule.
  * @property {Suggestions} [suggestions]
  * @property {unknown[]} [added] Read-only rules that follow those of the draft.
  */
@@ -289,7 +290,7 @@ export const rulesCard = (
   value,
   segments,
   redraw,
-  { outcome, wording, actions, template, managed, suggestions, added = [] },
+  { outcome, wording, actions, template, managed, remark, suggestions, added = [] },
 ) => {
   /** @type {Json[]} */
   const rules = value.rules ?? [];
@@ -339,7 +340,7 @@ export const rulesCard = (
           { icon: 'trash', label: 'Remove rule', run: remove, danger: true },
         ]),
       ],
-      fields,
+      [remark?.(rule), fields],
     );
     for (const type of ['input', 'change'])
       box.addEventListener(type, () => refill(sentence, ruleSentence(rule, wording)));

@@ -46,6 +46,8 @@ function diffOf({ kind, key, environment, version, ...line }, flags) {
 
 /** @param {Json} line @param {Json} scope The flag and environment that the page already names. */
 function sentence({ kind, environment, key, op, title, short_title, after }, scope) {
+  // A rollout's step or its end changes what the policy serves.
+  if (kind === 'overlay') return sentence({ kind: 'policy', environment, key, op: 'change', title }, scope);
   if (kind === 'pending' && title) return pendingTitle({ title, short_title }, after, scope);
   if (key === scope.flag) {
     if (kind === 'kill-switch') return op === 'delete' ? 'Lifted the kill switch' : 'Turned off';
@@ -128,7 +130,7 @@ const takesVariants = ({ kind, op, before, after }) =>
 async function entryBody(page, lines, all) {
   const [{ version, updated_by: by, reason }] = lines;
   const isUndoable = (/** @type {Json} */ { kind }) =>
-    !['token', 'experiment', 'pending', 'kill-switch'].includes(kind);
+    !['token', 'experiment', 'pending', 'kill-switch', 'overlay'].includes(kind);
   // If the rights cannot be read, the node still checks them.
   const judge = (/** @type {Json[]} */ some) =>
     Promise.all(some.map((line) => isUndoable(line) && mayUndo(page, line).catch(() => true)));
@@ -141,7 +143,7 @@ async function entryBody(page, lines, all) {
     // A policy cannot come back without its flag and variants. With no environment, an undo covers the flag and all its policies.
     const scope = kind === 'policy' && reducedFlags.has(key) ? undefined : environment;
     return [
-      [h('b', null, objectTitle({ kind, key, environment })), diffOf(line, flags)],
+      [h('b', null, objectTitle({ kind: kind === 'overlay' ? 'policy' : kind, key, environment })), diffOf(line, flags)],
       isAllowed &&
         reviewButton(page, 'Undo', () => ({ undo: { version, key, environment: scope } })),
     ];
@@ -177,7 +179,7 @@ function entry(page, lines, isWhole, scope) {
       lines
         .filter((line) => line === headline(lines) || affectsFlags(line))
         .map(({ kind, environment, key }) =>
-          [kind === 'kill-switch' ? 'policy' : kind, environment, key].join(),
+          [['kill-switch', 'overlay'].includes(kind) ? 'policy' : kind, environment, key].join(),
         ),
     ).size - 1;
   const details = h(

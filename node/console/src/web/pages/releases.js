@@ -195,10 +195,12 @@ function actions(page, entry, lacked) {
         immediate: true,
       }),
     );
+  const isStopped = ['paused', 'suspended'].includes(value.state);
+  const moveLabel = value.needs_approval ? 'Move and request approval' : 'Schedule change';
   const move = () =>
     act(page, env, `${api.path('pending-changes', key)}:move`, {
       title: `Move "${title}"?`,
-      label: value.needs_approval ? 'Move and request approval' : 'Schedule change',
+      label: isStopped ? 'Move' : moveLabel,
       needsTime: true,
       movesFrom: Number(value.at_ms),
       // The node refuses a time that has passed, so an overdue change starts with the next full hour.
@@ -208,6 +210,7 @@ function actions(page, entry, lacked) {
           : Math.ceil(Date.now() / HOUR_MS) * HOUR_MS,
       about: [
         hint(`It is now set for ${zonedTime(Number(value.at_ms))}.`),
+        isStopped && notice(`It stays ${value.state}, and runs only once it is resumed.`),
         value.needs_approval &&
           notice(
             'If you move this, you become an author. It then needs a new approval from another person.',
@@ -241,7 +244,7 @@ function actions(page, entry, lacked) {
         ],
       !lacked.editor && value.step === 0 && value.at_ms !== undefined && button('Move', move),
       !lacked.editor && value.state === 'active' && action('Pause', 'pause'),
-      !lacked.editor && ['paused', 'suspended'].includes(value.state) && action('Resume', 'resume'),
+      !lacked.editor && isStopped && action('Resume', 'resume'),
       mayStop && action(stop, 'cancel', { class: 'destructive' }),
     ]
   );

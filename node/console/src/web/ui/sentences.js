@@ -162,8 +162,10 @@ export const targetSentence = ({ subjects, variant }, wording) => [
   served({ variant }, wording),
 ];
 
-/** A whole policy, in the order of evaluation. @param {Page} page @param {FlagConfig} flag @param {Json} policy @param {Map<string, Item>} flags @param {FlagDescription} [description] */
-export function sentences({ env }, flag, policy, flags, description) {
+/** A whole policy as it is served, in the order of evaluation. @param {Page} page @param {FlagConfig} flag @param {Json} stored @param {Map<string, Item>} flags @param {FlagDescription} [description] */
+export function sentences({ env }, flag, stored, flags, description) {
+  /** @type {Json} */
+  const policy = description?.served_policy ?? stored;
   const { prerequisites = [], targets = [], rules = [] } = policy;
   const wording = { env, flag, withValues: true };
   const off = () => served({ variant: policy.off_variant ?? flag.off_variant }, wording);

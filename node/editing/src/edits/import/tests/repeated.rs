@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 use super::world::{World, options, policy, segment};
 use super::{flags, for_segment, launchdarkly, unleash, url};
 use crate::edits::import::{Existing, Import, Status};
-use crate::managed::Owner;
 
 fn imported(document: &Value) -> World {
     let mut world = World::new();
