@@ -70,7 +70,7 @@ use self::derive::{StateFault, affected, compile_checked, object_of};
 pub use self::forecast::{Clash, clashes};
 pub use self::kill_switches::{Lift, Lifted, lifted};
 pub use self::next_step::step_writes;
-pub use self::overlays::{beside, served_with};
+pub use self::overlays::{awaits_split, beside, served_with};
 pub use self::phases::keeps_subjects;
 pub use self::projects::check_projects;
 pub use self::reach::unreached;

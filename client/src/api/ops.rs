@@ -289,7 +289,7 @@ operations! {
     /// Replaces the whole configuration atomically.
     Restore "restore": Write Post "/v1/cluster:restore"
         new(; objects: RestoreRequest) -> Restored {
-            dry_run: bool, onto: &'a str, force: bool, backup_version: Version
+            dry_run: bool, onto: &'a str, backup_version: Version
         };
     /// Checks liveness.
     CheckAlive "livez": Read Get "/livez"

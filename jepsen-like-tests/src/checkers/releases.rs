@@ -87,7 +87,7 @@ pub struct Release {
     pub stopped: Option<u64>,
     /// Whether it ended in the state `applied`.
     pub is_applied: bool,
-    /// The versions and values in the policy's history, without those of the cancellation and the kill switch.
+    /// The versions and values in the history of the policy and its overlay, without those of the cancellation and the kill switch.
     pub writes: Vec<(u64, String)>,
 }
 

@@ -243,7 +243,7 @@ impl Releases {
                 .send(
                     "author",
                     Call::get(format!(
-                        "/v1/audit?kind=policy&environment=releases&key={}",
+                        "/v1/audit?environment=releases&flag={}",
                         release.flag
                     )),
                     20,
@@ -256,6 +256,7 @@ impl Releases {
                 .as_array()
                 .into_iter()
                 .flatten()
+                .filter(|line| line["kind"] == "policy" || line["kind"] == "overlay")
                 .filter(|line| line["reason"] != STOP);
             release.writes = steps
                 .map(|line| {

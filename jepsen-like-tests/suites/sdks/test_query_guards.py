@@ -17,6 +17,8 @@ HASH = "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"
 
 class Exporter(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
+        if self.server.is_dead.is_set():
+            return
         samples = dict(self.server.samples).items()
         self.send_response_only(200)
         self.send_header("Content-Type", "text/plain; version=0.0.4")
@@ -32,8 +34,18 @@ class Exporter(http.server.BaseHTTPRequestHandler):
 
 
 class World:
-    def __init__(self, cluster, samples):
-        self.cluster, self.samples = cluster, samples
+    def __init__(self, cluster, exporter):
+        self.cluster, self.samples = cluster, exporter.samples
+        self.is_dead = exporter.is_dead
+
+    @contextlib.contextmanager
+    def exporter_killed(self):
+        """It closes every connection without an answer."""
+        self.is_dead.set()
+        try:
+            yield
+        finally:
+            self.is_dead.clear()
 
     def start(self, flag, options, **more):
         self.cluster.write(put("flag", flag, BOOLEAN))
@@ -54,6 +66,7 @@ def world(tmp_path_factory):
             http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter)
         )
         exporter.samples = {}
+        exporter.is_dead = threading.Event()
         threading.Thread(target=exporter.serve_forever, daemon=True).start()
         stack.callback(exporter.shutdown)
         address = f"127.0.0.1:{exporter.server_port}"
@@ -83,7 +96,7 @@ def world(tmp_path_factory):
         cluster = stack.enter_context(
             Cluster(folder, 1, "--prometheus-file guards.toml")
         )
-        yield World(cluster, exporter.samples)
+        yield World(cluster, exporter)
 
 
 def guard(query, more=""):
@@ -106,6 +119,20 @@ def test_a_rejected_query_refuses_the_start(world, query, said):
         world.cluster.request("GET", "/v1/environments/production/policies/rejected")[0]
         == 404
     )
+
+
+def test_a_service_that_dies_in_the_first_step_does_not_advance_on_old_samples(world):
+    world.samples["job_errors"] = 0
+    world.start("probe", "--steps 100 --every 1s --guard-query job_errors --guard-max 1")
+    world.reaches("probe", lambda change: change["state"] == "applied")
+    started = world.start("dies", guard("max_over_time(job_errors[10s])"))
+    assert "one step every 10s" in started.stdout
+    world.reaches("dies", lambda change: change["step"] == 1)
+    # The exporter stands for the service, so every scrape fails from here on.
+    with world.exporter_killed():
+        change = world.reaches("dies", lambda change: change.get("blind"))
+    assert change["step"] == 1 and "no samples" in change["blind"]
+    world.cluster.cli("rollout cancel dies -e production")
 
 
 def test_5000_failing_series_roll_back(world):

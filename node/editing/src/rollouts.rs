@@ -64,10 +64,14 @@ impl Running {
         is_named && self.overlay.rule.is_some()
     }
 
+    /// The index of the rule that it follows in an edited policy.
+    pub(crate) fn followed_in(&self, edited: &Policy) -> Option<usize> {
+        self.overlay.beside(&self.stored, edited).overlay()?.index()
+    }
+
     /// Refuses to change what a rule of an edited policy serves, if the rollout follows that rule.
     pub(crate) fn check_rule(&self, edited: &Policy, index: usize) -> Result<(), EditError> {
-        let overlay = self.overlay.beside(&self.stored, edited).overlay();
-        match overlay.and_then(|overlay| overlay.index()) == Some(index) {
+        match self.followed_in(edited) == Some(index) {
             true => Err(self.manages(format!("what rule {} serves", index + 1))),
             false => Ok(()),
         }

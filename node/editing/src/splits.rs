@@ -13,11 +13,11 @@ use crate::stored;
 pub(crate) fn plain_rules(policy: &Policy) -> Vec<Rule> {
     let mut rules = policy.rules.clone();
     for rule in rules.iter_mut().filter(|rule| Ramp::has_written(rule)) {
-        // A guard only watches the split that its rollout has borrowed.
+        // A guard only watches the split of its rollout.
         if let Serve::Rollout(split) = &mut rule.serve {
-            split.experiment.take_if(|guard| {
-                guard.layer.is_none() && rule.id.as_deref() == Some(guard.key.as_str())
-            });
+            split
+                .experiment
+                .take_if(|guard| guard.layer.is_none() && Ramp::is_name(guard.key.as_str()));
         }
     }
     rules.retain(|rule| rule.experiment().is_none());

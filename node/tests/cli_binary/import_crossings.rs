@@ -140,7 +140,8 @@ fn a_promotion_during_a_continued_rollout_keeps_the_earlier_percentage() {
     node.run("rollout start f -e staging --steps 50,60 --every 1h")
         .exits(0);
     crate::support::eventually("the first step", || {
-        policy(&node, "staging")["rules"].get(0).cloned()
+        let rollout = node.run("rollout get f -e staging -o json").json();
+        (rollout["value"]["step"] == 1).then_some(())
     });
     node.run("flag promote f --from staging --to prod --yes")
         .exits(0);

@@ -14,7 +14,6 @@
 )]
 
 mod backups;
-mod borrowed_rules;
 mod commands;
 mod confirmations;
 mod connections;
@@ -53,6 +52,7 @@ mod relays;
 mod releases;
 mod replay;
 mod retention;
+mod rollouts;
 mod rules;
 mod safe_defaults;
 mod support;

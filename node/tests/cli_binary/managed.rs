@@ -51,16 +51,14 @@ fn policy(node: &Single, environment: &str) -> Value {
 #[test]
 fn an_exclusion_during_a_rollout_excludes() {
     let node = rolling();
-    rule(&node, "-e a --serve off", "country in DE")
-        .exits(0)
-        .complains("managed-rule-shadowed");
+    rule(&node, "-e a --serve off", "country in DE").exits(0);
     assert_eq!(served(&node, "-e a -a country=DE"), 0);
     node.run("rollout get f -e a")
         .exits(0)
         .prints("running at 40%");
     rule(&node, "-e a --serve off --position 3", "country in FR")
-        .exits(0)
-        .complains("after-managed-rule");
+        .exits(2)
+        .complains("from 1 to 2");
 }
 
 #[test]
@@ -69,7 +67,8 @@ fn editing_commands_leave_a_rollout_alone() {
     node.run("flag enable f -e b").exits(0);
     let before = policy(&node, "a");
     let step = node.run("policy get f -e a -o json").json()["version"].take();
-    let guard = before["rules"][0]["id"].as_str().unwrap();
+    let guard = node.run("experiment list -e a -o json").json()["items"][0]["key"].take();
+    let guard = guard.as_str().unwrap();
     for line in [
         "flag rollout f -e a on=0",
         "flag rollout f -e a on=90 --rule 1",
@@ -106,7 +105,11 @@ fn promotion_leaves_out_the_source_s_rollout_and_keeps_the_target_s_experiment()
 
 #[test]
 fn every_raw_write_warns_about_a_managed_rule() {
-    let node = rolling();
+    let node = node();
+    node.run(
+        "experiment start x -e a --flag f --control off --metric m --weights off=4000,on=6000",
+    )
+    .exits(0);
     let copy = policy(&node, "a").to_string();
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().display();
@@ -376,9 +379,10 @@ fn a_pending_change_does_not_lapse_in_silence() {
     node.run("flag rollout f -e a on=0").exits(0);
     add("country in US");
     node.run(&format!("policy delete f -e a {later}")).exits(0);
-    // Depending on whether the first step precedes the response, the deletion has lapsed or is about to.
-    let started = node.run("rollout start f -e a --steps 40,100 --every 1h");
-    started.exits(0).complains("lapse");
+    node.run("flag target f ada --serve on -e a")
+        .complains("lapses");
+    node.run("rollout start f -e a --steps 40,100 --every 1h")
+        .exits(0);
     crate::support::eventually("the first step", || {
         (served(&node, "-e a") > 0).then_some(())
     });
@@ -454,15 +458,16 @@ fn restore_warns(node: &Single, lines: &[&str], warning: &str) {
 }
 
 #[test]
-fn a_restore_skips_a_policy_that_would_get_an_unguarded_rule() {
-    let advance = ["rollout advance f -e a"];
+fn a_restore_leaves_a_rollout_that_has_moved_on_with_its_guard() {
+    let advance = ["rollout advance f -e a", "flag create g"];
     let node = node();
     node.run("rollout start f -e a --steps 40,60,100 --every 1h --guard m")
         .exits(0);
     crate::support::eventually("the first step", || {
         (served(&node, "-e a") > 0).then_some(())
     });
-    restore_warns(&node, &advance, "skipped the policy f in a");
+    restore_warns(&node, &advance, "");
+    node.run("rollout get f -e a").prints("running at 60%");
     // Otherwise the guard would compare the second step's subjects with the first step's split.
     let guards = node.run("experiment list -e a -o json").json();
     assert_eq!(
@@ -516,9 +521,12 @@ fn a_restore_warns_that_it_ends_an_experiment() {
 #[test]
 fn the_flag_list_does_not_show_a_lapsed_rollout_as_in_progress() {
     let node = rolling();
-    let altered = policy(&node, "a").to_string().replace("4000", "5000");
+    let altered = policy(&node, "a")
+        .to_string()
+        .replace(r#""off""#, r#""on""#);
     node.run(&format!("policy put f -e a --value {altered}"))
-        .exits(0);
+        .exits(0)
+        .complains("lapses");
     node.run("flag list -e a")
         .prints("Lapsed: rollout of true at 40%");
 }

@@ -314,26 +314,6 @@ fn a_write_names_the_pending_changes_that_it_affects() {
 }
 
 #[test]
-fn a_restore_names_the_rule_of_a_rollout_that_it_brings_back() {
-    let (node, directory) = (with_flag(), tempfile::tempdir().unwrap());
-    let backup = directory.path().join("backup");
-    node.run("flag create g").exits(0);
-    node.run("rollout start g -e e --steps 50,100 --every 1h")
-        .exits(0);
-    node.run_with("backup", &[backup.to_str().unwrap()])
-        .exits(0);
-    node.run("rollout cancel g -e e").exits(0);
-    // A receipt that is stored during the restore would be a conflict.
-    crate::support::eventually("the receipt of the cancellation", || {
-        let rollout = node.run("rollout get g -e e -o json").exits(0).json();
-        rollout["value"]["receipt"].is_object().then_some(())
-    });
-    node.run_with("restore --yes --force", &[backup.to_str().unwrap()])
-        .exits(0)
-        .complains("no guard will roll it back");
-}
-
-#[test]
 fn the_lists_say_that_a_request_is_overdue() {
     let node = crate::import::node();
     node.run("env create e").exits(0);

@@ -98,6 +98,34 @@ fn receiver() -> (String, Receiver<String>) {
 }
 
 #[test]
+fn the_step_of_a_rollout_is_a_change_of_its_policy() {
+    let (url, bodies) = receiver();
+    let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
+    let node = crate::import::at_current_level(node);
+    for line in [
+        "env create a",
+        "flag create f",
+        "flag rollout f on=10 -e a",
+        "flag enable f -e a",
+        &format!("webhook create chat {url} --slack"),
+        "rollout start f -e a --steps 30,100 --every 1h",
+        "rollout cancel f -e a",
+    ] {
+        node.run(line).exits(0);
+    }
+    let received = std::iter::from_fn(|| bodies.recv_timeout(Duration::from_secs(60)).ok());
+    let mut changes = received.filter(|body| body.contains("changed the policy f in a (on)"));
+    for sign in ["+", "-"] {
+        let body = changes.next().unwrap();
+        let mut lines = body.split("\\n");
+        assert!(
+            lines.any(|line| line.starts_with(sign) && line.contains("30% true")),
+            "{body}"
+        );
+    }
+}
+
+#[test]
 fn a_message_says_whether_a_flag_with_many_targets_is_on() {
     let (url, bodies) = receiver();
     let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);

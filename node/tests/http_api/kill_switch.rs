@@ -140,6 +140,12 @@ pub(crate) async fn exercise(api: &Api) {
     for (action, body) in [("rollout", ramp), ("advance", none.clone()), ("keep", none)] {
         let done = api.post(&format!("{prod}/flags/k:{action}"), body).await;
         assert!(done.status.is_success(), "{}", done.text);
+        if action == "advance" {
+            for path in ["", "/k", "/k/history"] {
+                let read = api.get(&format!("{prod}/overlays{path}")).await.ok();
+                assert!(read.text.contains(r#""weight":2000"#), "{}", read.text);
+            }
+        }
     }
     api.post(&format!("{prod}/flags:disable"), json!({"flags": ["k"]}))
         .await

@@ -112,11 +112,16 @@ fn check_waits_for_split(
     if is_harmless(machine, object, value) {
         return Ok(());
     }
+    Err(awaits_split(object, rollout))
+}
+
+/// The refusal to edit a policy that still has the step of this rollout.
+pub fn awaits_split(object: &ObjectId, rollout: &str) -> Refusal {
     let why = format!(
         "the {object} cannot be edited beside rollout {rollout} until the upgrade has finished; \
          wait for that, cancel the rollout or disable the flag"
     );
-    Err(Refusal::WrongState(object.clone(), why))
+    Refusal::WrongState(object.clone(), why)
 }
 
 /// A file that an earlier release exported has the step, and a rollback would leave that copy.

@@ -11,7 +11,7 @@ use super::old_clients::OldClients;
 use super::policies::Policies;
 use super::relay::Relay;
 use super::rollout::Rollout;
-use super::{NODES, STEP_MAX, Settings, await_level, make_leader, supported_level};
+use super::{NODES, STEP_MAX, Settings, Stage, await_level, make_leader, supported_level};
 
 const HOLD: &str = "PENNON_MAX_FEATURE_LEVEL";
 pub(crate) const HOLD_OPTION: &str = "--max-feature-level";
@@ -76,7 +76,11 @@ pub(crate) async fn there_and_back(
         }
         work.clients.kill_switch(cluster, 0).await?;
         work.clients.follow(cluster, 0, work.assignments).await?;
-        work.rollout.advance(cluster, 0).await?;
+        let stage = match binary == new {
+            true => Stage::NewerLeads,
+            false => Stage::OlderLeads,
+        };
+        work.rollout.advance(cluster, 0, stage).await?;
         work.policies.note_served(cluster).await?;
         work.approvals.write_through_all(cluster).await?;
         work.events.write_through_all(cluster).await?;

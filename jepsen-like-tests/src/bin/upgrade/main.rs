@@ -6,7 +6,8 @@
 //! throughout (I1, I2); the feature level of the cluster does not change before the last node is upgraded, and
 //! is then that of the newer release, which may be the same; at the end all nodes have one digest (I4), and every approval and event as it was written.
 //!
-//! Rollouts run throughout, under leaders of both releases, and finish afterwards. No restart and no new feature level
+//! Rollouts take steps under the older release, wait under a newer leader until the level has risen, and finish afterwards.
+//! Their guards roll back harm before and after that. No restart and no new feature level
 //! may change a subject's variant. The older CLI edits flags through nodes of both releases, because operators upgrade it last.
 //!
 //! With `--held-at`, the cluster starts below the newer release's floor. Its level must rise when an upgraded node first leads,
@@ -22,6 +23,7 @@ mod approvals;
 mod assignments;
 mod events;
 mod faults;
+mod harm;
 mod held;
 mod old_clients;
 mod policies;
@@ -46,6 +48,7 @@ use serde_json::{Value, json};
 
 use approvals::Approvals;
 use events::Events;
+use harm::Harmful;
 use old_clients::OldClients;
 use policies::Policies;
 use relay::Relay;
@@ -91,6 +94,15 @@ struct Settings {
     /// Kill nodes and freeze the leader whenever the releases are mixed
     #[arg(long)]
     faults: bool,
+}
+
+/// How far the upgrade has come.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Stage {
+    OlderLeads,
+    /// At the older level, where it takes no step of a rollout.
+    NewerLeads,
+    Raised,
 }
 
 fn main() -> ExitCode {
@@ -193,6 +205,7 @@ async fn upgrade(
 ) -> Result<()> {
     let between = settings.seconds;
     let old_level = supported_level(&settings.old)?;
+    let last_level = supported_level(new)?;
     await_level(cluster, settings.held_at.unwrap_or(old_level)).await?;
     work(recorder, between).await?;
     let before = level(cluster, 0).await?;
@@ -200,6 +213,8 @@ async fn upgrade(
     let assignments = format!("off {}", old.follow(cluster, 0, "").await?);
     let rollout = Rollout::start(cluster).await?;
     let mut policies = Policies::start(cluster, &settings.old).await?;
+    let before_raise = Harmful::start(cluster, "before-raise").await?;
+    let after_raise = Harmful::start(cluster, "after-raise").await?;
     let mut approvals = Approvals::start(cluster).await?;
     let mut events = Events::start(cluster).await?;
     approvals.write_through_all(cluster).await?;
@@ -234,14 +249,22 @@ async fn upgrade(
             // First the upgraded node leads two older ones, then the last older node leads two upgraded ones.
             make_leader(cluster, if at == 0 { 0 } else { NODES - 1 }).await?;
             work(recorder, between).await?;
+        } else {
+            await_level(cluster, last_level).await?;
         }
+        let stage = [Stage::NewerLeads, Stage::OlderLeads, Stage::Raised][at];
         let now = level(cluster, at).await?;
         tool::print(format!("n{} was away for {away:?}, then {now}", at + 1))?;
         old.kill_switch(cluster, at).await?;
         old.follow(cluster, at, &assignments).await?;
         policies.check_unchanged(cluster, at).await?;
-        rollout.advance(cluster, at).await?;
-        policies.edit_and_advance(cluster, at).await?;
+        rollout.advance(cluster, at, stage).await?;
+        policies.edit_and_advance(cluster, at, stage).await?;
+        match stage {
+            Stage::NewerLeads => before_raise.roll_back(cluster, at).await?,
+            Stage::OlderLeads => {}
+            Stage::Raised => after_raise.roll_back(cluster, at).await?,
+        }
         approvals.write_through_all(cluster).await?;
         events.write_through_all(cluster).await?;
         approvals.check(cluster).await?;
@@ -251,8 +274,6 @@ async fn upgrade(
         }
     }
     let at = NODES - 1;
-    let last_level = supported_level(new)?;
-    await_level(cluster, last_level).await?;
     tool::print(format!(
         "all nodes are upgraded, at feature level {last_level}"
     ))?;

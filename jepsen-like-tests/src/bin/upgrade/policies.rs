@@ -9,10 +9,10 @@ use jepsen_like_tests::{Failure, Result, tool, until};
 use serde_json::{Value, json};
 
 use super::assignments::Assignments;
-use super::{NODES, STEP_MAX, send};
+use super::{NODES, STEP_MAX, Stage, send};
 
-/// The first step, one after each node, and one after the upgrade.
-const STEPS: [usize; NODES + 2] = [20, 40, 60, 80, 100];
+/// The first step, one while the older release leads, one after the raise, and one with the newer CLI.
+const STEPS: [usize; 4] = [20, 45, 70, 100];
 /// The flags with a running rollout.
 const RUNNING: [&str; 3] = ["guarded", "continued", "by-rule"];
 
@@ -21,6 +21,8 @@ pub(crate) struct Policies {
     cli: PathBuf,
     /// The index of the rollouts' current step.
     step: usize,
+    /// How often flags were edited.
+    round: usize,
     /// What was served after the last edit.
     served: Assignments,
 }
@@ -28,9 +30,10 @@ pub(crate) struct Policies {
 impl Policies {
     pub(crate) async fn start(cluster: &Cluster, old: &Path) -> Result<Self> {
         let cli = Cli::new(old, cluster, 0);
-        for flag in RUNNING
-            .into_iter()
-            .chain(["kept", "cancelled", "early-disable"])
+        for flag in
+            RUNNING
+                .into_iter()
+                .chain(["kept", "cancelled", "early-disable", "held-cancelled"])
         {
             cli.run(&format!("flag create {flag}")).await?;
         }
@@ -46,6 +49,7 @@ impl Policies {
             "by-rule --rule 1",
             "kept --guard converted",
             "cancelled",
+            "held-cancelled --guard converted",
         ] {
             cli.start_rollout(rollout).await?;
         }
@@ -54,6 +58,7 @@ impl Policies {
         Ok(Self {
             cli: old.into(),
             step: 0,
+            round: 0,
             served: Assignments::read(cluster, 0).await?,
         })
     }
@@ -65,16 +70,38 @@ impl Policies {
     }
 
     /// Edits flags through every node, and then advances each rollout through another node.
-    pub(crate) async fn edit_and_advance(&mut self, cluster: &Cluster, at: usize) -> Result<()> {
-        self.step += 1;
+    pub(crate) async fn edit_and_advance(
+        &mut self,
+        cluster: &Cluster,
+        at: usize,
+        stage: Stage,
+    ) -> Result<()> {
+        self.round += 1;
         let edited =
-            Vec::from_iter((1..=NODES).map(|node| format!("edited-{}-n{node}", self.step)));
+            Vec::from_iter((1..=NODES).map(|node| format!("edited-{}-n{node}", self.round)));
         for (node, flag) in edited.iter().enumerate() {
-            Cli::new(&self.cli, cluster, node).edit(flag).await?;
+            let cli = Cli::new(&self.cli, cluster, node);
+            cli.edit(flag).await?;
+            check_exclusion(cluster, at, flag, flag).await?;
+            let is_older = node > at;
+            let added = cli
+                .add_rule("guarded", &format!("team in {flag}"), "off")
+                .await;
+            if stage == Stage::Raised || stage == Stage::OlderLeads && is_older {
+                added?;
+                check_exclusion(cluster, at, "guarded", flag).await?;
+            } else {
+                check_awaits_upgrade(added)?;
+            }
         }
+        self.step += usize::from(stage != Stage::NewerLeads);
         for (node, flag) in RUNNING.iter().enumerate() {
             let cli = Cli::new(&self.cli, cluster, node);
-            cli.run(&format!("rollout advance {flag}")).await?;
+            let advanced = cli.run(&format!("rollout advance {flag}")).await.map(drop);
+            match stage {
+                Stage::NewerLeads => check_awaits_upgrade(advanced)?,
+                _ => advanced?,
+            }
         }
 
         // This node is upgraded next, so its answers are compared with its own.
@@ -86,11 +113,10 @@ impl Policies {
         served.check_shares("by-rule", [percent, 0])?;
         for flag in &edited {
             served.check_shares(flag, [100, 30])?;
-            check_exclusions(cluster, at, flag).await?;
         }
         self.served = served;
         tool::print(format!(
-            "the CLI edited through every node, and advanced the rollouts to {percent}%"
+            "the CLI edited through every node, and the rollouts are at {percent}%"
         ))
     }
 
@@ -98,13 +124,13 @@ impl Policies {
     pub(crate) async fn begin_while_held(&self, cluster: &Cluster, new: &Path) -> Result<()> {
         let cli = Cli::new(new, cluster, 2);
         cli.edit("held-edit").await?;
-        for flag in ["held-rollout", "held-kept", "held-disable", "held-schedule"] {
+        for flag in ["held-rollout", "held-disable", "held-schedule"] {
             cli.run(&format!("flag create {flag}")).await?;
             cli.run(&format!("flag disable {flag}")).await?;
         }
-        cli.start_rollout("held-rollout --guard converted").await?;
-        cli.start_rollout("held-kept --guard converted").await?;
-        cli.run("rollout cancel held-kept --keep").await?;
+        cli.request_rollout("held-rollout --guard converted")
+            .await?;
+        cli.run("rollout cancel held-cancelled").await?;
         cli.run("flag target held-schedule tester --serve on --at +1d")
             .await
             .map(drop)
@@ -112,6 +138,9 @@ impl Policies {
 
     pub(crate) async fn continue_after_return(&self, cluster: &Cluster, old: &Path) -> Result<()> {
         let cli = Cli::new(old, cluster, 2);
+        let waiting = cli.run("rollout get held-rollout").await?;
+        cli.await_first_step(waiting["key"].as_str().unwrap_or_default())
+            .await?;
         for line in [
             "rollout advance held-rollout",
             "flag enable held-disable",
@@ -126,7 +155,7 @@ impl Policies {
         let served = Assignments::read(cluster, 0).await?;
         served.check_shares("held-edit", [100, 30])?;
         served.check_shares("held-rollout", [STEPS[1]; 2])?;
-        served.check_shares("held-kept", [STEPS[0]; 2])?;
+        served.check_shares("held-cancelled", [0, 0])?;
         served.check_shares("held-disable", [100, 100])
     }
 
@@ -140,23 +169,29 @@ impl Policies {
         self.cli = new.into();
         let cli = Cli::new(new, cluster, at);
         cli.run("flag enable early-disable").await?;
-        self.edit_and_advance(cluster, at).await?;
+        self.edit_and_advance(cluster, at, Stage::Raised).await?;
         self.served.check_shares("early-disable", [100, 100])?;
         self.served.check_shares("gradual", [100, 100])
     }
 }
 
-/// Checks the target and the rule with which [`Cli::edit`] excludes a subject.
-async fn check_exclusions(cluster: &Cluster, at: usize, edited: &str) -> Result<()> {
-    let subject = json!({"subject_key": "tester", "attributes": {"country": "DE", "team": edited}});
-    for flag in [edited, "guarded"] {
-        let path = format!("/v1/environments/rollouts/evaluate/{flag}");
-        let result = send(cluster, at, Call::post(path, &subject)).await?;
-        if result["variant"] != "off" || !result["bucket"].is_null() {
-            return Err(Failure::during("an exclusion was lost", result));
-        }
+/// Checks that a target or a rule for a team excludes a subject from a flag.
+async fn check_exclusion(cluster: &Cluster, at: usize, flag: &str, team: &str) -> Result<()> {
+    let subject = json!({"subject_key": "tester", "attributes": {"country": "DE", "team": team}});
+    let path = format!("/v1/environments/rollouts/evaluate/{flag}");
+    let result = send(cluster, at, Call::post(path, &subject)).await?;
+    if result["variant"] != "off" || !result["bucket"].is_null() {
+        return Err(Failure::during("an exclusion was lost", result));
     }
     Ok(())
+}
+
+fn check_awaits_upgrade(result: Result<()>) -> Result<()> {
+    match result {
+        Err(why) if why.to_string().contains("upgrade") => Ok(()),
+        Err(why) => Err(why),
+        Ok(()) => Err(Failure::new("a rollout was written below its level")),
+    }
 }
 
 /// The CLI of one release, which knows the URL of only one node.
@@ -175,16 +210,14 @@ impl<'a> Cli<'a> {
         }
     }
 
-    /// Launches a new flag, and adds a rule to one that is in mid-rollout.
+    /// Launches a new flag.
     async fn edit(&self, flag: &str) -> Result<()> {
         self.run(&format!("flag create {flag}")).await?;
         self.add_rule(flag, "country in DE", "on").await?;
         self.run(&format!("flag rollout {flag} on=30")).await?;
         self.run(&format!("flag target {flag} tester --serve off"))
             .await?;
-        self.run(&format!("flag enable {flag}")).await?;
-        self.add_rule("guarded", &format!("team in {flag}"), "off")
-            .await
+        self.run(&format!("flag enable {flag}")).await.map(drop)
     }
 
     async fn add_rule(&self, flag: &str, when: &str, serve: &str) -> Result<()> {
@@ -193,14 +226,23 @@ impl<'a> Cli<'a> {
         Ok(())
     }
 
-    /// Takes the flag and further options, and waits for the first step.
-    async fn start_rollout(&self, rollout: &str) -> Result<()> {
+    /// Takes the flag and further options, and returns the key of the rollout.
+    async fn request_rollout(&self, rollout: &str) -> Result<String> {
         let steps = STEPS.map(|step| step.to_string()).join(",");
         let line = format!("rollout start {rollout} --steps {steps} --every 1d");
         let started = self.run(&line).await?;
-        let Some(key) = started["pending"].as_str() else {
-            return Err(Failure::during("no rollout was started", started));
-        };
+        match started["pending"].as_str() {
+            Some(key) => Ok(key.into()),
+            None => Err(Failure::during("no rollout was started", started)),
+        }
+    }
+
+    async fn start_rollout(&self, rollout: &str) -> Result<()> {
+        let key = self.request_rollout(rollout).await?;
+        self.await_first_step(&key).await
+    }
+
+    async fn await_first_step(&self, key: &str) -> Result<()> {
         let call = Call::get(format!("/v1/pending-changes/{key}"));
         let has_started = async || match send(self.cluster, self.at, call.clone()).await {
             Ok(change) if change["value"]["step"] == 1 => Ok(()),

@@ -1,13 +1,11 @@
-//! A rollout that the older release starts, and that goes on under whichever release leads.
-//!
-//! A rollout lapses if the leader does not recognize the rule that the previous step wrote.
+//! A rollout that the older release starts, and that goes on whenever the leader can take its steps.
 
 use jepsen_like_tests::cluster::Cluster;
 use jepsen_like_tests::http1::Call;
 use jepsen_like_tests::{Failure, Result, tool, until};
 use serde_json::json;
 
-use super::{STEP_MAX, create_flag, send};
+use super::{STEP_MAX, Stage, create_flag, send};
 
 /// It is paused between the calls of [`Rollout::advance`], so that it lasts through a slow upgrade.
 pub(crate) struct Rollout {
@@ -30,11 +28,24 @@ impl Rollout {
         Ok(rollout)
     }
 
-    /// Lets it take at least one more step.
-    pub(crate) async fn advance(&self, cluster: &Cluster, at: usize) -> Result<()> {
+    /// Lets it take at least one more step, or else say that it waits for the upgrade.
+    pub(crate) async fn advance(&self, cluster: &Cluster, at: usize, stage: Stage) -> Result<()> {
         let step = self.step(cluster, at).await?;
         self.act(cluster, at, "resume").await?;
-        self.pause_after(cluster, at, step).await
+        if stage != Stage::NewerLeads {
+            return self.pause_after(cluster, at, step).await;
+        }
+        let waits = async || {
+            let read = send(cluster, at, Call::get(&self.path)).await;
+            let change = read.map_err(|why| why.to_string())?["value"].take();
+            match change["step"] == step && change["held"].to_string().contains("upgrade") {
+                true => Ok(()),
+                false => Err(change.to_string()),
+            }
+        };
+        until("the wait for the upgrade", STEP_MAX, waits).await?;
+        self.act(cluster, at, "pause").await?;
+        tool::print(format!("the rollout waits for the upgrade at step {step}"))
     }
 
     /// Lets it take all remaining steps.

@@ -150,7 +150,13 @@ impl AuditCommand {
 }
 
 /// Prints a change with its changed lines, which do not fit into a table.
-fn print_in_words(terminal: &Terminal, line: AuditLine) -> Result<(), Failure> {
+fn print_in_words(terminal: &Terminal, mut line: AuditLine) -> Result<(), Failure> {
+    // The lines of a rollout's step are those of the policy as it was served.
+    let is_step = line.object.kind == Kind::Overlay.as_str();
+    if is_step {
+        line.object.kind = Kind::Policy.as_str().into();
+        line.op = "change".into();
+    }
     let head = format!(
         "{}  {}  {} {}",
         line.version,
@@ -172,6 +178,9 @@ fn print_in_words(terminal: &Terminal, line: AuditLine) -> Result<(), Failure> {
     // The diff of a pending change would be that of its stored state.
     if let Some(step) = &line.short_title {
         return terminal.line(format!("    {}", shown(step)));
+    }
+    if let Some(title) = line.title.as_ref().filter(|_| is_step) {
+        terminal.line(format!("    {}", shown(title)))?;
     }
     let mut changed = match (line.object.kind == Kind::KillSwitch.as_str(), line.lines) {
         (true, _) if line.after.is_none() => return terminal.line("    its kill switch has ended"),

@@ -307,9 +307,9 @@ function announce(plan, written, { at, approval }, reviewed) {
   }));
   let waits = at && 'Scheduled';
   let when = at && `It is due on ${zonedTime(at)}.`;
-  if (['paused', 'suspended'].includes(written.state)) {
+  if (['paused', 'suspended'].includes(written.change?.state)) {
     waits &&= 'Moved';
-    when = `It stays ${written.state}, and runs only once it is resumed.`;
+    when = `It stays ${written.change.state}, and runs only once it is resumed.`;
   } else if (approval === 'request') {
     waits = 'Approval requested';
     when = "It waits for another person's approval.";

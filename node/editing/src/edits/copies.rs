@@ -7,9 +7,7 @@ use pennon_raft_store::machine::Machine;
 
 use super::EditError;
 use super::percentages::Split;
-use super::targeting::{
-    Choice, Edit, Targeting, block_point, find_rule, insertion_point, is_block, refuse,
-};
+use super::targeting::{Choice, Edit, Targeting, find_rule, insertion_point, is_block, refuse};
 use crate::managed::Owners;
 use crate::stored;
 
@@ -37,7 +35,7 @@ impl Targeting {
         let replaced = named.or_else(|| free().find(|at| rules[*at].when == source.when));
         let at = match replaced {
             Some(at) => at,
-            None if is_block(&source, &self.flag) => block_point(rules, &self.flag),
+            None if is_block(&source, &self.flag) => self.block_point(),
             None => insertion_point(rules, &self.owners),
         };
         // Only the percentages are copied, so that the subjects who have the variant here keep it (E2).

@@ -111,7 +111,7 @@ pub(super) fn copy_policy(
         edited.notes.push(note(message));
         policy.off_variant.clone_from(&old.off_variant);
     }
-    if let Some(old) = &replaced {
+    if let Some(old) = &stored::served_policy(view, target) {
         let layout = Layout {
             view,
             object: target,

@@ -100,8 +100,11 @@ pub(super) fn is_block(rule: &Rule, flag: &Flag) -> bool {
 }
 
 /// Where a new block belongs: before any rule that could give its subjects the flag.
-pub(super) fn block_point(rules: &[Rule], flag: &Flag) -> usize {
-    rules.iter().take_while(|rule| is_block(rule, flag)).count()
+pub(super) fn block_point(policy: &Policy, flag: &Flag, rollout: Option<&Running>) -> usize {
+    let blocks = policy.rules.iter().take_while(|rule| is_block(rule, flag));
+    // A rule at 0% serves more while a rollout follows it.
+    let followed = rollout.and_then(|rollout| rollout.followed_in(policy));
+    blocks.count().min(followed.unwrap_or(usize::MAX))
 }
 
 /// The note on a rule that is added again.
@@ -141,7 +144,7 @@ impl Targeting {
                     return self.repeat(at, position, blocks);
                 }
                 let usual = match blocks {
-                    true => block_point(&self.policy.rules, &self.flag),
+                    true => self.block_point(),
                     false => insertion_point(&self.policy.rules, &self.owners),
                 };
                 self.add(rule, position.unwrap_or(usual + 1))?;
@@ -290,6 +293,10 @@ impl Targeting {
         Ok(())
     }
 
+    pub(super) fn block_point(&self) -> usize {
+        block_point(&self.policy, &self.flag, self.rollout.as_ref())
+    }
+
     /// Adds the rule at an index again. It moves only if it is not where it was asked for, or no longer blocks everyone.
     fn repeat(
         &mut self,
@@ -297,12 +304,13 @@ impl Targeting {
         position: Option<usize>,
         blocks: bool,
     ) -> Result<Vec<Warning>, EditError> {
+        let block_point = self.block_point();
         let rules = &mut self.policy.rules;
         let wanted = match position {
             // The last position of a new rule is one past that of a present one.
             Some(position) if position == rules.len() + 1 => rules.len(),
             Some(position) => position,
-            None if blocks => at.min(block_point(rules, &self.flag)) + 1,
+            None if blocks => at.min(block_point) + 1,
             None => at + 1,
         };
         if wanted == at + 1 {
@@ -326,8 +334,14 @@ impl Targeting {
             let attribute = rule.serve.rollout().map(|one| one.bucketing.attribute());
             (Vec::from_iter(shares), attribute.map(String::from))
         };
-        self.policy.rules.iter().position(|rule| {
+        let followed = self
+            .rollout
+            .as_ref()
+            .and_then(|one| one.followed_in(&self.policy));
+        let mut rules = self.policy.rules.iter().enumerate();
+        rules.position(|(at, rule)| {
             self.owners.of_rule(rule).is_none()
+                && followed != Some(at)
                 && (new.id.is_none() || new.id == rule.id)
                 && conditions::are_same(&rule.when, &new.when)
                 && result(rule) == result(new)

@@ -8,7 +8,7 @@ use pennon_evaluator::document::{Document, Flag, Policy, Prerequisite, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{RuleShare, expected_at};
+use pennon_raft_store::plan::{RuleShare, awaits_split, expected_at};
 use serde_json::{Value, json};
 
 use super::buckets::Layout;
@@ -208,6 +208,13 @@ impl PolicyEdits {
         at_ms: Option<u64>,
     ) -> Result<Applied, EditError> {
         let Self { edits, mut notes } = self;
+        // A leader of the previous release would take the edit, and end the rollout at its step.
+        if let Some((key, _)) = view
+            .running_rollout(object)
+            .filter(|_| view.has_step_in(object))
+        {
+            return Err(EditError::Refused(awaits_split(object, key).into()));
+        }
         let definition = object.sibling(Kind::Flag);
         let flag: Flag =
             stored::document(view, &definition).ok_or(EditError::Missing(definition))?;

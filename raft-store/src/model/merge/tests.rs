@@ -101,8 +101,6 @@ fn ambiguous_or_overlapping_edits_of_rules_conflict() {
         ["DE=a", "DE=a#rollout-7", "DE,AT=a"],
         ["DE=a#x", "DE=a#rollout-7", ""],
         ["DE=a#x", "DE,AT=a#rollout-7", ""],
-        ["DE=a#x", "FR=a#rollout-7", ""],
-        ["DE=a#rollout-7", "FR=a#x", ""],
         ["DE=a#x", "DE,AT=a#y", ""],
         ["", "DE=a#x", "FR=a#x"],
     ] {

@@ -8,12 +8,17 @@ mod commands;
 
 use std::collections::BTreeMap;
 
+use pennon_evaluator::document::Document;
+use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::level::Planted;
+use pennon_raft_store::plan::Operation;
+use pennon_raft_store::values::Obstacle;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use self::commands::{Change, Command, Plan, Side, Start};
+use self::commands::{Change, Command, Plan, Side, Start, dependent_policy};
+use super::world::{FLAG, put, write};
 
 const COMMANDS: usize = 10;
 
@@ -23,6 +28,8 @@ struct Twins {
     without: Side,
     /// The latest rollout that has started.
     plan: Option<Plan>,
+    /// Whether a rollout has turned the flag on.
+    has_launched: bool,
 }
 
 impl Twins {
@@ -33,12 +40,18 @@ impl Twins {
         match command {
             Command::StartRollout(plan) => {
                 next.plan = Some(plan);
+                next.has_launched |= !self.with.is_enabled();
                 next.without.launch(&self.with);
             }
             Command::Advance | Command::Resume | Command::Keep => {}
             Command::Cancel | Command::RollBack => next.without.follow_switch(&next.with),
             // If only the cluster without a rollout refuses this, the rollback will fail.
             Command::RemoveVariant(_) => drop(next.without.run(command)),
+            // They bring back no launch that was taken back.
+            Command::Restore | Command::UndoTo | Command::UndoSince if self.has_launched => {
+                next.without.run(command)?;
+                next.without.follow_switch(&next.with);
+            }
             _ => next.without.run(command)?,
         }
         // A percentage that was kept is the user's own from now on.
@@ -127,6 +140,7 @@ fn search(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Findings {
             with: side.clone(),
             without: side.clone(),
             plan: None,
+            has_launched: false,
         };
         let mut story = Vec::new();
         let mut has_rolled = false;
@@ -179,6 +193,32 @@ fn no_write_beside_a_few_rollouts_breaks_a_law() {
     search(0..40, None).assert_lawful();
 }
 
+#[test]
+fn a_rollback_that_is_refused_disables_the_flag_and_is_reported() {
+    let mut side = Side::new(Start::OneVariant, Some(Planted::SkipsBareCheck));
+    let plan = Plan {
+        is_of_rule: false,
+        steps: &[100],
+        guard: Some("query"),
+    };
+    side.run(Command::StartRollout(plan)).unwrap();
+    let mut flag = side.world.flag();
+    flag.variants.shift_remove("v1");
+    let dependent = write(dependent_policy(), Operation::Delete);
+    let without_control = put(ObjectId::flag(FLAG), flag.to_json());
+    side.world.commit(vec![dependent, without_control]).unwrap();
+    side.world = side.world.with_planted(None);
+
+    side.run(Command::RollBack).unwrap();
+    assert!(!side.is_enabled());
+    let machine = &side.world.machine;
+    let reported = Vec::from_iter(machine.obstacles(side.world.now_ms));
+    let [(_, Obstacle::Suspended, why)] = reported[..] else {
+        panic!("{reported:?}");
+    };
+    assert!(why.contains("its rollback was refused"), "{why}");
+}
+
 /// The first violation that a planted bug causes.
 fn first_violation(planted: Planted) -> String {
     let mut batches = (0..40).map(|batch| search(10 * batch..10 * (batch + 1), Some(planted)));
@@ -196,7 +236,10 @@ fn the_search_finds_a_missing_check_of_the_bare_policy() {
 #[test]
 fn the_search_finds_a_reader_of_the_wrong_policy() {
     let violation = first_violation(Planted::ReadsStoredPolicy);
-    assert!(violation.starts_with('R'), "{violation}");
+    assert!(
+        violation.starts_with("a reader does not see"),
+        "{violation}"
+    );
 }
 
 #[test]

@@ -20,6 +20,7 @@ use crate::edits::typed::{Applied, PolicyEdits};
 use crate::edits::{EditError, Edited, draft, notes, rule_shares};
 use crate::managed::Owners;
 use crate::present::named;
+use crate::rollouts::Running;
 use crate::warnings::Naming;
 use crate::{placeholder, stored};
 
@@ -195,10 +196,11 @@ impl Editor {
                 notes.extend(layout.inherit(&current, &mut policy, place));
             }
             let owners = Owners::of(&self.view, &object, &current.rules);
+            let rollout = Running::of(&self.view, &object);
             for Unplaced { at, names_variant } in unplaced {
                 let rule = policy.rules.remove(at);
                 let place = match names_variant && is_block(&rule, &flag) {
-                    true => block_point(&policy.rules[..at], &flag),
+                    true => block_point(&policy, &flag, rollout.as_ref()).min(at),
                     false => insertion_point(&policy.rules[..at], &owners),
                 };
                 policy.rules.insert(place, rule);

@@ -234,6 +234,7 @@ fn a_managed_policy_only_takes_the_vendors_off() {
         "writes": [{"kind": "policy", "environment": "prod", "key": "f", "op": "rollout"}],
         "rollout": {"steps": [10, 100], "every_seconds": 60, "variant": "true", "control": "false"},
         "step": 1,
+        "state": "active",
     });
     let rollout = serde_json::from_value(rollout).unwrap();
     existing.pending.insert("p1".into(), rollout);

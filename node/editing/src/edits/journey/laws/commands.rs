@@ -3,7 +3,7 @@
 use pennon_client::api;
 use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Prerequisite};
-use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::Operation;
 use pennon_raft_store::values::PendingAction;
@@ -36,7 +36,7 @@ enum WaitingEdit {
 #[derive(Clone)]
 pub(super) struct Cluster {
     pub(super) world: World,
-    /// By environment, the state before each command that wrote the policy, and the version of that write.
+    /// By environment, the state before each command that wrote the policy or its overlay, and the version of that write.
     history: [Vec<(Machine, u64)>; 2],
     waiting: [Option<WaitingEdit>; 2],
 }
@@ -152,12 +152,11 @@ impl Cluster {
 
     /// Tells apart the states that have the same standing requests.
     pub(super) fn policy_digest(&self) -> u64 {
-        digest_without_versions(
-            self.world
-                .machine
-                .text(&policy_id(ENVIRONMENTS[0]))
-                .unwrap_or_default(),
-        )
+        let served = self
+            .world
+            .machine
+            .served_policy(&policy_id(ENVIRONMENTS[0]));
+        digest_without_versions(&served.unwrap_or_default())
     }
 
     /// Tells apart the states that have the same record.
@@ -172,6 +171,7 @@ impl Cluster {
             let pending = Vec::from_iter(machine.pending_on(&policy).map(|(_, one)| one.state));
             (
                 machine.text(&policy),
+                machine.served_policy(&policy),
                 machine.kill_switch(&policy).is_some(),
                 pending,
             )
@@ -186,13 +186,17 @@ impl Cluster {
         self.world.now_ms += 1;
         self.send(command, record)?;
         let after = &self.world.machine;
-        let [old, new] = [&before, after].map(|one| one.object(&policy).map(|found| found.version));
+        let [old, new] = [&before, after].map(|machine| {
+            let version = |kind| Some(machine.object(&policy.sibling(kind))?.version);
+            [Kind::Policy, Kind::Overlay].map(version)
+        });
         if old != new {
             self.history[record.here].push((before, after.version().get()));
         }
         Some(Response {
             has_new_version: old != new,
-            has_policy: new.is_some(),
+            has_policy: after.object(&policy).is_some(),
+            has_rollout: after.running_rollout(&policy).is_some(),
             has_kill_switch: after.kill_switch(&policy).is_some(),
             has_lasting_kill_switch: after.lasting_kill_switch(&policy).is_some(),
         })
@@ -268,7 +272,8 @@ impl Cluster {
                 };
                 let edit = build!(api::UndoToEdit {
                     environment: here.into(),
-                    flag: FLAG.into()
+                    flag: FLAG.into(),
+                    version: past(back).0.version().get()
                 });
                 world.save(world.editor().undo_to(&edit, &then).ok()?)
             }

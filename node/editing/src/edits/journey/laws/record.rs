@@ -104,6 +104,7 @@ struct EnvironmentRecord {
 pub(super) struct Response {
     pub(super) has_new_version: bool,
     pub(super) has_policy: bool,
+    pub(super) has_rollout: bool,
     pub(super) has_kill_switch: bool,
     /// The same, also if the policy is deleted.
     pub(super) has_lasting_kill_switch: bool,
@@ -229,7 +230,7 @@ impl Situation {
         served
     }
 
-    /// A flag that the rollout turned on stays on only if somebody relies on that, and its default launches nothing.
+    /// A flag that the rollout turned on stays on only if somebody relies on that.
     fn without_rollout(&self, is_wanted_on: bool) -> Asked {
         let mut asked = self.asked.clone();
         if let Some(AskedRollout { start, .. }) = &self.rollout
@@ -244,56 +245,37 @@ impl Situation {
                 || rules.any(|rule| rule.shares != only(Variant::Off))
                 || targets
                     .any(|(now, then)| *now != then && now.is_some_and(|one| one != Variant::Off));
-            asked.is_on &= (is_wanted_on || is_targeted) && asked.default == only(Variant::Off);
+            asked.is_on &= is_wanted_on || is_targeted;
         }
         asked
     }
 
-    /// What a promotion or a duplicate gets. A rollout at its last step counts as done.
+    /// What a promotion or a duplicate gets.
     pub(super) fn copied(&self) -> Asked {
-        let mut copy = match &self.rollout {
-            Some(rollout) if rollout.step + 1 == rollout.plan.steps.len() => self.served(),
-            _ => self.without_rollout(true),
-        };
+        let mut copy = self.asked.clone();
         copy.experiment = None;
         copy
     }
 
-    /// The index of the rule that a rollout has taken over.
-    fn borrowed(&self) -> Option<usize> {
-        self.asked.position(self.rollout.as_ref()?.plan.rule?)
-    }
-
-    /// A new rule comes after the others, but before the rule of a rollout that is last.
-    fn new_rule_position(&self) -> usize {
-        let count = self.asked.rules.len();
-        self.borrowed()
-            .filter(|at| at + 1 == count)
-            .unwrap_or(count)
+    /// What a rollback would serve in the part that its rollout decides.
+    fn below_rollout(&self) -> Option<Shares> {
+        match self.rollout.as_ref()?.plan.rule {
+            Some(audience) => Some(self.asked.rule(audience)?.shares),
+            None => Some(self.asked.default),
+        }
     }
 
     /// A block comes first. Beside another block, its place makes no difference yet, but the other stays ahead.
     fn block_position(&self) -> usize {
-        let first = self
-            .asked
-            .rules
-            .first()
-            .filter(|_| self.borrowed().is_none());
+        let served = self.served();
+        let first = served.rules.first();
         usize::from(first.is_some_and(|rule| rule.shares == only(Variant::Off)))
     }
 
-    /// What the subjects of a new rule get without it. A rollout's step is not theirs to keep.
-    fn general_shares(&self) -> Shares {
-        match &self.rollout {
-            Some(rollout) if rollout.plan.rule.is_none() => only(rollout.control),
-            _ => self.asked.default,
-        }
-    }
-
     fn grant(&mut self, wish: Wish) {
-        let place = self.new_rule_position();
+        let place = self.asked.rules.len();
         let block_place = self.block_position();
-        let general = self.general_shares();
+        let general = self.asked.default;
         let asked = &mut self.asked;
         match wish {
             Wish::Percent(rule, variant, percent) => {
@@ -530,14 +512,7 @@ impl Record {
             Command::Edit(wish) => now.grant(wish),
             Command::Land => {
                 let Entry { before, after, .. } = self.environment().waiting.as_ref().unwrap();
-                if before.asked.default != after.asked.default {
-                    // The author began with the default that is served now, although a rollout brought it about.
-                    if now.served().default == before.asked.default {
-                        now.asked.default = before.asked.default;
-                    }
-                    now.rollout.take_if(|rollout| rollout.plan.rule.is_none());
-                }
-                let place = now.new_rule_position();
+                let place = now.asked.rules.len();
                 now.asked.merge(&before.asked, &after.asked, place)?;
             }
             Command::Enable => {
@@ -568,10 +543,9 @@ impl Record {
             }
             Command::Delete => *now = Situation::missing(),
             Command::Put(variant) => {
-                let mut asked = Situation::missing().asked;
-                asked.is_on = true;
-                asked.default = only(variant);
-                replace(now, asked)?;
+                now.asked = Situation::missing().asked;
+                now.asked.is_on = true;
+                now.asked.default = only(variant);
             }
             Command::StartRollout(plan) => self.start_rollout(now, plan),
             Command::Advance => self.advance(now),
@@ -606,12 +580,18 @@ impl Record {
             Command::UndoSince(back) => self.undo_since(now, &self.entry(back).before, response),
             Command::UndoTo(back) => {
                 let then = &self.entry(back).before;
-                match is_same_step(then, now) {
-                    true => now.asked = then.asked.clone(),
-                    false => replace(now, self.standing(then, false))?,
+                if !is_same_rollout(then, now) {
+                    now.rollout = None;
                 }
+                now.asked = self.standing(then, now, false);
             }
             Command::Later(..) | Command::SwitchEnvironment | Command::Duplicate => {}
+        }
+        // A write of the rollout's part ends it. The record cannot know whether equal shares are written alike.
+        let is_whole = matches!(command, Command::Put(_) | Command::Land);
+        if is_whole && (!response.has_rollout || now.below_rollout() != self.now().below_rollout())
+        {
+            now.rollout = None;
         }
         if matches!(command, Command::Promote | Command::UndoTo(_)) {
             now.asked.is_on &= !self.environment().is_killed;
@@ -636,7 +616,10 @@ impl Record {
             step: 0,
             start: now.asked.clone(),
         });
-        now.asked.is_on = true;
+        if !now.asked.is_on {
+            now.asked.is_on = true;
+            now.asked.default = only(Variant::Off);
+        }
         self.rollouts.push(RolloutFate::default());
     }
 
@@ -657,15 +640,18 @@ impl Record {
     }
 
     fn take_back(&self, now: &mut Situation) {
-        now.asked = self.standing(now, false);
+        let then = now.clone();
         now.rollout = None;
+        now.asked = self.standing(&then, now, false);
     }
 
-    /// What is left of an earlier situation. A step of a rollout counts only if the rollout has finished or was kept.
-    fn standing(&self, then: &Situation, is_wanted_on: bool) -> Asked {
+    /// What is left of an earlier situation: no step of a rollout, and its launch only if it was not taken back.
+    fn standing(&self, then: &Situation, now: &Situation, is_wanted_on: bool) -> Asked {
         match then.rollout.as_ref().map(|one| self.rollouts[one.number]) {
-            Some(fate) if !fate.stands => then.without_rollout(is_wanted_on || fate.was_disabled),
-            _ => then.served(),
+            Some(fate) if !fate.stands && !is_same_rollout(then, now) => {
+                then.without_rollout(is_wanted_on || fate.was_disabled)
+            }
+            _ => then.asked.clone(),
         }
     }
 
@@ -684,13 +670,12 @@ impl Record {
         {
             return Ok(());
         }
-        let [old, new] =
-            [&entry.after, &entry.before].map(|side| match is_same_rollout(side, now) {
-                true => side.asked.clone(),
-                // A rollout that the undo of a period has cancelled stays cancelled.
-                false => self.standing(side, !matches!(entry.command, Command::UndoSince(_))),
-            });
-        now.asked.merge(&old, &new, 0)?;
+        // A rollout that an undo has cancelled stays cancelled.
+        let has_cancelled = matches!(entry.command, Command::UndoSince(_) | Command::UndoTo(_))
+            && entry.after.rollout.is_none();
+        let old = &entry.after.asked;
+        let new = self.standing(&entry.before, now, !has_cancelled);
+        now.asked.merge(old, &new, 0)?;
         if entry.before.stage == Stage::Missing && !response.has_policy {
             now.stage = Stage::Missing;
         }
@@ -721,12 +706,11 @@ impl Record {
         Ok(())
     }
 
-    /// It cancels a rollout that began in the period, and leaves alone a flag with an older one or an experiment.
+    /// It cancels a rollout that began in the period, and leaves alone the steps of an older one, and a flag with an experiment.
     fn undo_since(&self, now: &mut Situation, then: &Situation, response: Response) {
-        if is_same_rollout(then, now) {
-            return;
+        if !is_same_rollout(then, now) {
+            self.take_back(now);
         }
-        self.take_back(now);
         if now.asked.experiment.is_some() {
             return;
         }
@@ -737,7 +721,7 @@ impl Record {
             return;
         }
         let stays_off = !self.now().asked.is_on && self.now().stage != Stage::Missing;
-        now.asked = self.standing(then, false);
+        now.asked = self.standing(then, now, false);
         now.asked.is_on &= !stays_off && !response.has_kill_switch;
         now.asked.experiment = None;
     }
@@ -745,24 +729,6 @@ impl Record {
 
 fn is_same_rollout(one: &Situation, other: &Situation) -> bool {
     matches!((&one.rollout, &other.rollout), (Some(one), Some(other)) if one.number == other.number)
-}
-
-fn is_same_step(one: &Situation, other: &Situation) -> bool {
-    let step = |side: &Situation| side.rollout.as_ref().map(|rollout| rollout.step);
-    is_same_rollout(one, other) && step(one) == step(other)
-}
-
-/// A whole policy ends a rollout. At 100% that depends on whether both are written alike, which the record cannot know.
-fn replace(now: &mut Situation, asked: Asked) -> Result<(), Stop> {
-    if now
-        .rollout
-        .take()
-        .is_some_and(|one| one.plan.steps[one.step] == 100)
-    {
-        return Err(Stop::Skipped);
-    }
-    now.asked = asked;
-    Ok(())
 }
 
 impl EnvironmentRecord {

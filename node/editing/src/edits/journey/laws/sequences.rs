@@ -1,6 +1,7 @@
 //! Sequences that are too long for the short search, or that begin with a stored log.
 
 use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::values::PendingAction;
 use serde_json::json;
 
 use super::Audience::{Germany, Pro};
@@ -52,6 +53,16 @@ fn a_new_rule_does_not_keep_the_variant_of_a_rollout_at_100_percent() {
 }
 
 #[test]
+fn a_block_goes_before_a_rule_at_zero_that_a_rollout_follows() {
+    let start = [
+        Enable,
+        Edit(AddRule(Germany, On, 0)),
+        StartRollout(RULE_ROLLOUT),
+    ];
+    continue_with(continue_with(Journey::new(2), &start), &[Edit(Block(Pro))]);
+}
+
+#[test]
 fn a_later_target_stays_when_its_scheduled_removal_is_due() {
     let removal = Later(Delay::Schedule, Target(0, Some(Off)));
     check(3, &[removal, Edit(Target(0, Some(Alt))), Enable, Land]);
@@ -72,7 +83,7 @@ fn the_first_edit_is_undone_after_a_rollback() {
 
 #[test]
 fn no_undo_revives_a_cancelled_rollout() {
-    for undo in [UndoSince(2), Undo(1), UndoTo(2)] {
+    for undo in [UndoSince(2), UndoTo(2)] {
         check(
             2,
             &[
@@ -103,7 +114,7 @@ fn no_undo_revives_a_last_step_that_was_rolled_back() {
 }
 
 #[test]
-fn an_undo_keeps_the_rule_that_a_rollout_borrowed() {
+fn an_undo_keeps_the_rule_that_a_rollout_followed() {
     check(
         2,
         &[
@@ -177,7 +188,7 @@ fn an_experiment_keeps_a_chosen_default() {
 }
 
 #[test]
-fn a_rollback_returns_the_targeting_of_a_disabled_flag() {
+fn a_rollback_launches_no_default_of_a_disabled_flag() {
     check(
         3,
         &[
@@ -242,13 +253,14 @@ fn an_edit_of_the_second_rule_survives_an_edit_of_the_first() {
     continue_with(start, &[Edit(raise), Edit(Widen(Germany)), Undo(2)]);
 }
 
-/// Replaces the cluster of a journey with the one that a stored log has after the same commands.
+/// Replaces the cluster of a journey with the one that a stored log has after the same commands, and after the upgrade.
 fn with_log(mut journey: Journey, log: &str) -> Journey {
     let mut world = World::replaying(log);
     world.now_ms = journey.cluster.world.now_ms;
     world.has_test_subjects = journey.cluster.world.has_test_subjects;
     let pending = journey.cluster.world.changes();
     assert!(world.changes().keys().eq(pending.keys()));
+    world.act("staging", PendingAction::Split).unwrap();
     journey.cluster.world = world;
     journey
 }
@@ -307,10 +319,11 @@ fn the_last_step_of_a_running_rollout_cannot_be_undone() {
 }
 
 #[test]
-fn a_draft_conflicts_with_a_default_that_a_rollout_has_borrowed() {
+fn a_draft_conflicts_with_a_default_beside_a_rollout() {
     let commands = [
         Later(Delay::DraftBatch, Percent(None, On, 100)),
         Edit(Percent(None, On, 20)),
+        Enable,
         StartRollout(ROLLOUT),
     ];
     assert!(matches!(
@@ -387,10 +400,11 @@ fn watched_in_full(start: Journey, rule: Audience) -> Journey {
 fn a_rollout_manages_its_rule_while_it_watches_the_last_step() {
     for (start, rule) in [(Journey::new(2), Germany), (Journey::new(2).by_org(), Pro)] {
         let watched = watched_in_full(start, rule);
-        for wish in [Widen(rule), Percent(Some(rule), On, 60), RemoveRule(rule)] {
+        for wish in [Percent(Some(rule), On, 60), RemoveRule(rule)] {
             let result = watched.after(Edit(wish));
             assert!(matches!(result, Err(Stop::Skipped)), "{wish:?}");
         }
+        continue_with(watched.clone(), &[Edit(Widen(rule)), RollBack]);
         continue_with(watched.clone(), &[RollBack, Edit(Widen(rule))]);
         continue_with(watched.clone(), &[Keep, Edit(Widen(rule))]);
         continue_with(watched, &[Advance, Edit(Widen(rule))]);
@@ -426,15 +440,15 @@ fn an_experiment_that_came_back_keeps_the_flag_on_after_a_rollout() {
 }
 
 #[test]
-fn an_older_removal_conflicts_with_an_edited_rule_that_a_rollout_has_borrowed() {
+fn an_older_removal_conflicts_with_an_edited_rule_beside_a_rollout() {
     let add = Edit(AddRule(Germany, On, 20));
     let start = continue_with(Journey::new(2), &[Edit(Percent(None, On, 20)), Enable, add]);
     let draft = Later(Delay::DraftBatch, RemoveRule(Germany));
-    let borrowed = continue_with(
+    let followed = continue_with(
         start,
         &[draft, Edit(Widen(Germany)), StartRollout(RULE_ROLLOUT)],
     );
-    let results = [Undo(3), Land].map(|removal| borrowed.after(removal).map(drop));
+    let results = [Undo(3), Land].map(|removal| followed.after(removal).map(drop));
     assert!(
         matches!(results, [Err(Stop::Skipped), Err(Stop::Skipped)]),
         "{results:?}"
@@ -442,7 +456,7 @@ fn an_older_removal_conflicts_with_an_edited_rule_that_a_rollout_has_borrowed() 
 }
 
 #[test]
-fn a_pending_removal_does_not_land_on_an_edited_rule_that_a_rollout_has_borrowed() {
+fn a_pending_removal_does_not_land_on_an_edited_rule_beside_a_rollout() {
     for delay in [Delay::Schedule, Delay::Approval] {
         let commands = [
             Enable,

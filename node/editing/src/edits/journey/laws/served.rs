@@ -13,7 +13,6 @@ use super::commands::{COPY, CUSTOMERS, VARIANTS};
 use super::record::{Asked, Shares, Stage, only};
 use super::{Audience, Command, Journey, Stop, Variant, Wish};
 use crate::edits::journey::world::{ENVIRONMENTS, FLAG};
-use crate::lint::Objects;
 use crate::splits::shared_attribute;
 
 const GROUP_SIZE: usize = 500;
@@ -108,7 +107,7 @@ fn results(journey: &Journey, flag: &str) -> Results {
                 .map(|group| group.subjects.iter().map(variant).collect()),
         ))
     };
-    let text = machine.text(&ObjectId::policy(environment.clone(), flag));
+    let text = machine.served_policy(&ObjectId::policy(environment.clone(), flag));
     let key = xxh3_64(format!("{flag} {}", text.unwrap_or_default()).as_bytes());
     KNOWN.with_borrow_mut(|known| known.entry(key).or_insert_with(evaluate).clone())
 }
