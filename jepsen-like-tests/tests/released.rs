@@ -33,6 +33,9 @@ use pennon_client::Client;
 use serde_json::Value;
 use tempfile::TempDir;
 
+/// The feature level of release 0.7.0.
+const LAST_LEVEL: u64 = 15;
+
 /// An unpacked archive, and a node or relay of this tree that runs in it.
 struct Released {
     commit: &'static str,
@@ -129,6 +132,20 @@ impl Released {
         self.start(&line, "is ready").await;
     }
 
+    /// The same at the level of 0.7.0. The raise moves the step of each running rollout out of its policy, in a new version.
+    async fn serve_as_stored(&mut self, data: &str) {
+        self.serve(&format!("{data} --max-feature-level {LAST_LEVEL}"))
+            .await;
+    }
+
+    /// Starts the node again without that hold.
+    async fn finish_upgrade(&mut self, data: &str) {
+        let mut node = self.node.take().unwrap();
+        node.kill().and_then(|()| node.wait()).unwrap();
+        self.serve(data).await;
+        self.await_raise().await;
+    }
+
     /// Starts a relay on the archive's directory, in place of a node.
     async fn relay(&mut self, upstream: &str) {
         let options = "--data relay --token-file tokens/relay --listen 127.0.0.1:0";
@@ -182,12 +199,26 @@ impl Released {
         response.await.unwrap()
     }
 
-    /// Waits for the node's own feature level, so that the commands of a test never race with the raise.
+    /// Waits for the node's own feature level and for the overlays of its rollouts, so that the commands of a test never race with the raise.
     async fn await_raise(&self) {
         self.get_when("/v1/cluster", |cluster| {
             let members = cluster["members"].as_array().unwrap().iter();
             let highest = members.filter_map(|member| member["feature_level"].as_u64());
             cluster["feature_level"].as_u64() == highest.max()
+        })
+        .await;
+        if self.get("/v1/cluster").await["feature_level"] == LAST_LEVEL {
+            return;
+        }
+        self.get_when("/v1/pending-changes?limit=1000", |page| {
+            let changes = page["items"].as_array().unwrap().iter();
+            changes.map(|item| &item["value"]).all(|change| {
+                let is_open = ["active", "paused", "suspended", "awaiting_approval"]
+                    .map(Value::from)
+                    .contains(&change["state"]);
+                let is_running = is_open && change["rollout"].is_object() && change["step"] != 0;
+                !is_running || change["overlaid_since"].is_u64()
+            })
         })
         .await;
     }

@@ -121,16 +121,15 @@ def test_a_rejected_query_refuses_the_start(world, query, said):
     )
 
 
-def test_a_service_that_dies_in_the_first_step_does_not_advance_on_old_samples(world):
+def test_a_dead_service_does_not_advance_on_its_old_samples(world):
     world.samples["job_errors"] = 0
     world.start("probe", "--steps 100 --every 1s --guard-query job_errors --guard-max 1")
     world.reaches("probe", lambda change: change["state"] == "applied")
-    started = world.start("dies", guard("max_over_time(job_errors[10s])"))
-    assert "one step every 10s" in started.stdout
-    world.reaches("dies", lambda change: change["step"] == 1)
-    # The exporter stands for the service, so every scrape fails from here on.
+    # The exporter stands for the service. The range has its samples for ten more seconds.
     with world.exporter_killed():
+        started = world.start("dies", guard("max_over_time(job_errors[10s])"))
         change = world.reaches("dies", lambda change: change.get("blind"))
+    assert "one step every 10s" in started.stdout
     assert change["step"] == 1 and "no samples" in change["blind"]
     world.cluster.cli("rollout cancel dies -e production")
 

@@ -60,6 +60,12 @@ pub(super) async fn open(commit: &'static str) -> Released {
     released
 }
 
+pub(super) async fn open_as_stored(commit: &'static str) -> Released {
+    let mut released = unpack(commit);
+    released.serve_as_stored("data").await;
+    released
+}
+
 async fn status(released: &Released, token: &str, path: &str) -> u16 {
     released.send(token, Call::get(path)).await.status.as_u16()
 }
@@ -95,17 +101,25 @@ async fn assert_assignments(released: &Released, cache: &str) {
 pub(super) async fn its_data_directory_opens_with_every_object_digest_and_event(
     commit: &'static str,
 ) {
-    let released = open(commit).await;
-    assert_whole(&released).await;
-    assert_assignments(&released, "new-cache").await;
+    assert_whole(open_as_stored(commit).await, "data").await;
 }
 
 /// The node has the recorded objects, history, events, results and assignments.
-async fn assert_whole(released: &Released) {
+async fn assert_whole(mut released: Released, data: &str) {
     released.replay("objects").await;
     released.replay("events").await;
     released.replay("assignments").await;
     released.run("diff --prune -f export");
+    assert_upgrade_moves_nobody(&mut released, data).await;
+    // Its files have the steps, which must not return to the policies.
+    released.run("apply --keep --prune --yes -f export");
+    assert_assignments(&released, "cache-after-apply").await;
+}
+
+async fn assert_upgrade_moves_nobody(released: &mut Released, data: &str) {
+    released.assert_self_check_passes().await;
+    released.finish_upgrade(data).await;
+    assert_assignments(released, "new-cache").await;
     released.assert_self_check_passes().await;
 }
 
@@ -114,18 +128,18 @@ pub(super) async fn its_snapshot_and_log_give_the_same_without_the_history_datab
 ) {
     let mut released = unpack(commit);
     fs::remove_dir_all(released.path("data/state")).unwrap();
-    released.serve("data").await;
-    assert_whole(&released).await;
+    released.serve_as_stored("data").await;
+    assert_whole(released, "data").await;
 }
 
 pub(super) async fn its_data_directory_recovers_a_cluster_with_its_events(commit: &'static str) {
     let mut released = unpack(commit);
     released.run("recover --survivor data --data recovered");
-    released.serve("recovered").await;
+    released.serve_as_stored("recovered").await;
     released.replay("objects").await;
     released.replay_events_after_recovery().await;
     released.replay("assignments").await;
-    released.assert_self_check_passes().await;
+    assert_upgrade_moves_nobody(&mut released, "recovered").await;
 }
 
 pub(super) async fn its_backup_compiles_to_the_same_states_and_recovers_a_cluster(
@@ -134,19 +148,36 @@ pub(super) async fn its_backup_compiles_to_the_same_states_and_recovers_a_cluste
     let mut released = unpack(commit);
     released.run("backup verify backup");
     released.run("recover --backup backup --data recovered");
-    released.serve("recovered").await;
+    released.serve_as_stored("recovered").await;
     released.replay("objects").await;
     released.replay("assignments").await;
-    released.assert_self_check_passes().await;
+    assert_upgrade_moves_nobody(&mut released, "recovered").await;
 }
 
 pub(super) async fn its_backup_and_its_export_fill_an_empty_cluster(commit: &'static str) {
-    for command in ["restore backup --yes", "apply -f export --yes"] {
-        let mut released = unpack(commit);
-        released.serve("empty").await;
-        released.run(command);
-        released.run("diff -f export");
-        released.replay("assignments").await;
+    let mut applied = unpack(commit);
+    applied.serve("empty").await;
+    applied.run("apply -f export --yes");
+    applied.run("diff -f export");
+    applied.replay("assignments").await;
+
+    // A restore brings back no step, so it has the policies of the upgraded cluster.
+    let mut restored = unpack(commit);
+    restored.serve("empty").await;
+    restored.run("restore backup --yes");
+    let upgraded = open(commit).await;
+    upgraded.await_raise().await;
+    for kind in [
+        "flags",
+        "environments/compat/segments",
+        "environments/compat/policies",
+    ] {
+        let path = format!("/v1/{kind}?limit=1000");
+        let [own, wanted] = [restored.get(&path).await, upgraded.get(&path).await].map(|page| {
+            let items = page["items"].as_array().unwrap().iter();
+            Vec::from_iter(items.map(|item| (item["key"].clone(), item["value"].clone())))
+        });
+        assert_eq!(own, wanted, "{kind}");
     }
 }
 
@@ -160,19 +191,19 @@ pub(super) async fn the_caches_of_its_rust_python_and_javascript_clients_serve_w
 }
 
 pub(super) async fn its_guarded_rollout_continues_and_can_be_aborted(commit: &'static str) {
-    open(commit).await.replay("guarded-rollout").await;
+    open(commit).await.replay_rollouts("guarded-rollout").await;
 }
 
 pub(super) async fn its_paused_and_held_rollouts_can_be_aborted(commit: &'static str) {
-    open(commit).await.replay("aborted-rollouts").await;
+    open(commit).await.replay_rollouts("aborted-rollouts").await;
 }
 
 pub(super) async fn its_request_can_be_approved(commit: &'static str) {
-    open(commit).await.replay("approval").await;
+    open_as_stored(commit).await.replay("approval").await;
 }
 
 pub(super) async fn its_running_experiment_can_be_shipped(commit: &'static str) {
-    open(commit).await.replay("experiment").await;
+    open_as_stored(commit).await.replay("experiment").await;
 }
 
 pub(super) async fn its_schedule_and_its_timed_rollout_are_applied_when_due(commit: &'static str) {

@@ -21,6 +21,7 @@ macro_rules! tests {
             a_recovery_from_the_backup_changes_no_variant
             rollouts_advance_to_the_same_subjects_and_finish
             a_cancel_returns_to_the_same_subjects
+            a_cancel_before_the_raise_returns_to_the_same_subjects
             a_cancel_also_takes_back_the_steps_after_the_upgrade
             keeping_a_rollout_moves_nobody
             enabling_a_disabled_flag_serves_the_same_subjects
@@ -152,17 +153,20 @@ pub(super) async fn the_recording_has_each_rollout_at_each_step(commit: &'static
 }
 
 pub(super) async fn the_upgrade_changes_no_policy_and_no_variant(commit: &'static str) {
-    let released = open(commit).await;
+    let mut released = Released::unpack_cluster(commit, "mid-life");
+    released.serve_as_stored("mid-life/data").await;
     assert_serves(&released, "stored").await;
     released.replay("mid-life").await;
     released.run("diff -f mid-life/export");
+    released.finish_upgrade("mid-life/data").await;
+    assert_serves(&released, "stored").await;
     released.assert_self_check_passes().await;
 }
 
 pub(super) async fn replaying_the_log_changes_no_policy_and_no_variant(commit: &'static str) {
     let mut released = Released::unpack_cluster(commit, "mid-life");
     fs::remove_dir_all(released.path("mid-life/data/state")).unwrap();
-    serve(&mut released, "mid-life/data").await;
+    released.serve_as_stored("mid-life/data").await;
     assert_serves(&released, "stored").await;
     released.replay("mid-life").await;
 }
@@ -192,6 +196,13 @@ pub(super) async fn rollouts_advance_to_the_same_subjects_and_finish(commit: &'s
 
 pub(super) async fn a_cancel_returns_to_the_same_subjects(commit: &'static str) {
     let released = open(commit).await;
+    on_each_rollout(&released, "cancel");
+    assert_serves(&released, "cancelled").await;
+}
+
+pub(super) async fn a_cancel_before_the_raise_returns_to_the_same_subjects(commit: &'static str) {
+    let mut released = Released::unpack_cluster(commit, "mid-life");
+    released.serve_as_stored("mid-life/data").await;
     on_each_rollout(&released, "cancel");
     assert_serves(&released, "cancelled").await;
 }

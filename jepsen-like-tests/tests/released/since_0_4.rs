@@ -136,7 +136,7 @@ pub(super) async fn its_recovered_cluster_keeps_its_predecessor_and_continues_it
     let mut released = unpack(commit);
     fs::copy(released.path("tokens/successor"), released.path("token")).unwrap();
     released.set_clock(LATER);
-    released.serve("successor").await;
+    released.serve_as_stored("successor").await;
     released.replay("successor").await;
     released.replay("canary").await;
 
@@ -150,6 +150,7 @@ pub(super) async fn its_recovered_cluster_keeps_its_predecessor_and_continues_it
         })
         .await;
 
+    released.finish_upgrade("successor").await;
     act(&released, format!("{COMPAT}/flags/risky:advance")).await;
     released
         .get_when(&rollout.path, |change| {

@@ -56,6 +56,14 @@ impl ThreeNodes {
         }
     }
 
+    /// It stays at the floor, where its policies and versions are as they were recorded.
+    fn holding(mut self) -> Self {
+        for node in &mut self.nodes {
+            node.set_variable("PENNON_MAX_FEATURE_LEVEL", Some(FLOOR.to_string()));
+        }
+        self
+    }
+
     pub(super) async fn open(archive: &'static str) -> Self {
         let mut cluster = Self::unpack(archive);
         cluster.start(&ALL).await;
@@ -127,7 +135,8 @@ impl ThreeNodes {
 #[tokio::test]
 async fn they_agree_on_the_digest_and_have_every_change() {
     for archive in [OF_0_1, HELD] {
-        let mut cluster = ThreeNodes::open(archive).await;
+        let mut cluster = ThreeNodes::unpack(archive).holding();
+        cluster.start(&ALL).await;
         cluster.assert_whole().await;
         cluster.released.assert_self_check_passes().await;
     }
@@ -137,7 +146,7 @@ async fn they_agree_on_the_digest_and_have_every_change() {
 #[ignore = "slow"]
 async fn they_have_every_change_without_their_history_databases() {
     for archive in [OF_0_1, HELD] {
-        let mut cluster = ThreeNodes::unpack(archive);
+        let mut cluster = ThreeNodes::unpack(archive).holding();
         for name in ["n1/state", "n2/state", "n3/state"] {
             fs::remove_dir_all(cluster.released.path(name)).unwrap();
         }

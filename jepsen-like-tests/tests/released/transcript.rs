@@ -50,6 +50,26 @@ impl Released {
         self.replay_exchanges(name, &self.transcript(name)).await;
     }
 
+    /// The same after the raise. Policies no longer have the steps, and versions differ, so it compares the states of the rollouts and what subjects get.
+    pub(super) async fn replay_rollouts(&self, name: &str) {
+        self.await_raise().await;
+        let mut exchanges = self.transcript(name);
+        exchanges.retain(|exchange| !exchange.path.contains("/policies/"));
+        for exchange in &mut exchanges {
+            let Some(response) = exchange.response.as_object_mut() else {
+                continue;
+            };
+            if exchange.pointer == "/value" {
+                response
+                    .retain(|name, _| ["state", "step", "rollout", "evidence"].contains(&&**name));
+            } else if exchange.method == "POST" && exchange.path.starts_with("/v1/pending-changes/")
+            {
+                response.retain(|name, _| name == "pending");
+            }
+        }
+        self.replay_exchanges(name, &exchanges).await;
+    }
+
     /// After a recovery, a running experiment has the same figures, but is marked as incomplete.
     pub(super) async fn replay_events_after_recovery(&self) {
         let mut exchanges = self.transcript("events");

@@ -26,16 +26,23 @@ async fn open(commit: &'static str) -> Released {
     released
 }
 
+/// Its files have the step of a rollout, as its policy has before the raise.
+async fn open_as_stored(commit: &'static str) -> Released {
+    let mut released = Released::unpack_cluster(commit, "unfinished");
+    released.serve_as_stored("unfinished/data").await;
+    released
+}
+
 pub(super) async fn a_step_in_progress_keeps_its_subjects_and_completes(commit: &'static str) {
-    open(commit).await.replay("mid-step-healthy").await;
+    open(commit).await.replay_rollouts("mid-step-healthy").await;
 }
 
 pub(super) async fn a_step_in_progress_is_rolled_back_on_harm(commit: &'static str) {
-    open(commit).await.replay("mid-step-harmful").await;
+    open(commit).await.replay_rollouts("mid-step-harmful").await;
 }
 
 pub(super) async fn its_edited_export_merges_with_manual_changes(commit: &'static str) {
-    let released = open(commit).await;
+    let released = open_as_stored(commit).await;
     let apply = "apply -f unfinished/files --yes";
     let conflict = released.command(apply).output().unwrap();
     assert_eq!(conflict.status.code(), Some(4), "{conflict:?}");
@@ -74,7 +81,7 @@ pub(super) async fn its_edited_export_merges_with_manual_changes(commit: &'stati
 }
 
 pub(super) async fn exporting_again_keeps_the_edits_of_its_files(commit: &'static str) {
-    let released = open(commit).await;
+    let released = open_as_stored(commit).await;
     let export = released
         .command("export -f unfinished/files")
         .output()

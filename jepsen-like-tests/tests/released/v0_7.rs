@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use jepsen_like_tests::http1::Call;
+use jepsen_like_tests::{DEADLINE, until};
 use serde_json::{Value, json};
 
 use super::Released;
@@ -22,21 +23,27 @@ super::mid_life::tests!(COMMIT);
 super::unfinished::tests!(COMMIT);
 
 /// Starts a node on the cluster in a folder of the archive: as stored, without its history database, and from its backup.
-async fn from_each_source(folder: &str) -> [Released; 3] {
+///
+/// Each holds the level, and comes with its data directory.
+async fn from_each_source(folder: &str) -> [(Released, String); 3] {
     let data = format!("{folder}/data");
     let mut stored = Released::unpack_cluster(COMMIT, folder);
-    stored.serve(&data).await;
+    stored.serve_as_stored(&data).await;
 
     let mut rebuilt = Released::unpack_cluster(COMMIT, folder);
     fs::remove_dir_all(rebuilt.path(&data).join("state")).unwrap();
-    rebuilt.serve(&data).await;
+    rebuilt.serve_as_stored(&data).await;
 
     let mut recovered = Released::unpack_cluster(COMMIT, folder);
     recovered.run(&format!(
         "recover --backup {folder}/backup --data recovered"
     ));
-    recovered.serve("recovered").await;
-    [stored, rebuilt, recovered]
+    recovered.serve_as_stored("recovered").await;
+    [
+        (stored, data.clone()),
+        (rebuilt, data),
+        (recovered, "recovered".into()),
+    ]
 }
 
 #[tokio::test]
@@ -90,8 +97,9 @@ fn the_recording_has_a_rollout_at_every_kind_of_step() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn its_rollouts_serve_the_same_subjects_at_every_kind_of_step() {
-    for released in from_each_source("steps").await {
+    for (mut released, data) in from_each_source("steps").await {
         released.replay("steps").await;
+        released.finish_upgrade(&data).await;
         let subjects: Vec<Value> =
             serde_json::from_str(&released.text("steps/subjects.json")).unwrap();
         let recorded: Assignments =
@@ -104,10 +112,46 @@ async fn its_rollouts_serve_the_same_subjects_at_every_kind_of_step() {
     }
 }
 
+/// Its files have the steps. Neither they nor its backups may bring one back.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_sync_after_a_restore_brings_back_no_cancelled_step() {
+    let mut released = Released::unpack_cluster(COMMIT, "steps");
+    released.serve_as_stored("steps/data").await;
+    for line in [
+        "export -f files --name main",
+        "sync -f files --yes",
+        "backup synced.backup",
+    ] {
+        released.run(line);
+    }
+    released.finish_upgrade("steps/data").await;
+    let flag = "at-100-guarded-default";
+    released.run(&format!("rollout cancel {flag} -e compat"));
+    let subjects: Vec<Value> = serde_json::from_str(&released.text("steps/subjects.json")).unwrap();
+    let cancelled = served_to(&released, &subjects).await;
+    // A restore is refused if the leader writes meanwhile, as it does for receipts and blind guards.
+    let restored = until("a restore", DEADLINE, async || {
+        let output = released
+            .command("restore synced.backup --yes")
+            .output()
+            .unwrap();
+        output
+            .status
+            .success()
+            .then_some(())
+            .ok_or(format!("{output:?}"))
+    });
+    restored.await.unwrap();
+    released.run("sync -f files --yes");
+    assert_eq!(served_to(&released, &subjects).await[flag], cancelled[flag]);
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn its_synced_and_applied_files_merge_with_manual_changes() {
-    for released in from_each_source("synced").await {
+    for (mut released, data) in from_each_source("synced").await {
+        released.finish_upgrade(&data).await;
         released.run("sync -f synced/shop --prune --yes");
         released.run("apply -f synced/shared --keep --yes");
         released.replay("synced").await;

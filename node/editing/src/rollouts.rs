@@ -7,8 +7,6 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::release_rule;
 use pennon_raft_store::values::{Beside, Overlay, PendingChange, PendingState, Ramp, StoredValue};
 
-use crate::edits::EditError;
-use crate::lint::Objects;
 use crate::managed::Owner;
 use crate::stored;
 
@@ -41,14 +39,6 @@ impl Running {
         Owner::Rollout { key }
     }
 
-    /// The refusal to edit a part that it decides.
-    pub(crate) fn manages(&self, part: impl Into<String>) -> EditError {
-        EditError::Managed {
-            part: part.into(),
-            owner: self.owner(),
-        }
-    }
-
     pub(crate) fn has_default(&self) -> bool {
         self.overlay.default.is_some()
     }
@@ -69,14 +59,6 @@ impl Running {
         self.overlay.beside(&self.stored, edited).overlay()?.index()
     }
 
-    /// Refuses to change what a rule of an edited policy serves, if the rollout follows that rule.
-    pub(crate) fn check_rule(&self, edited: &Policy, index: usize) -> Result<(), EditError> {
-        match self.followed_in(edited) == Some(index) {
-            true => Err(self.manages(format!("what rule {} serves", index + 1))),
-            false => Ok(()),
-        }
-    }
-
     /// Whether writing this policy, or deleting it, would make the rollout lapse.
     pub(crate) fn lapses_with(&self, written: Option<&Policy>) -> bool {
         written.is_none_or(|policy| self.overlay.beside(&self.stored, policy) == Beside::Lapses)
@@ -89,8 +71,9 @@ pub(crate) fn of<'a>(
     policy: &'a ObjectId,
 ) -> impl Iterator<Item = PendingChange> {
     // They are in the index, so they parse.
-    view.rollouts_of(policy)
-        .filter_map(|(_, key)| PendingChange::parse(view.text(&ObjectId::pending(key))?).ok())
+    view.rollouts_of(policy).filter_map(|(_, key)| {
+        PendingChange::parse(&view.object(&ObjectId::pending(key))?.value).ok()
+    })
 }
 
 /// The rollout that was running at a version.

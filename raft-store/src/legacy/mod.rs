@@ -8,4 +8,3 @@ pub(crate) mod events;
 pub mod origin;
 pub mod pending;
 pub mod replay;
-mod steps;

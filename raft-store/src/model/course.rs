@@ -4,6 +4,7 @@
 //! default.
 
 pub(crate) mod ending;
+mod stored_steps;
 
 use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rollout, Rule, Serve};
 use pennon_evaluator::ranges::{Ranges, gcd, rebalanced};

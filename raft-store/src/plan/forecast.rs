@@ -12,9 +12,7 @@ use super::{flag_of, pending::members, served_with};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId};
 use crate::model::merge::{absent_policy, merge};
-use crate::model::values::{
-    PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp,
-};
+use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
 
 /// One object, with the rest of the configuration.
 #[derive(Clone, Copy)]
@@ -291,7 +289,8 @@ impl<'a> Forecast<'a> {
         shown: &PendingEffect,
         after: &Value,
     ) -> bool {
-        let [Ok(mut shown), Ok(mut after)] = [&shown.after, after].map(Policy::from_json) else {
+        let after = Policy::from_json(after).ok();
+        let Some((mut shown, mut after)) = shown.after_beside(after.as_ref()).zip(after) else {
             return true;
         };
         // Another edit of the same subjects makes it lapse, so the edit is still the one that was approved. An approver who
@@ -299,12 +298,7 @@ impl<'a> Forecast<'a> {
         if write.only_targets && shown.enabled {
             return true;
         }
-        // What release 0.7.0 showed has the step of a running rollout, and names a followed rule after its rollout.
-        for (old, new) in shown.rules.iter_mut().zip(&after.rules) {
-            if old.id.as_deref().is_some_and(Ramp::is_name) && old.when == new.when {
-                old.id.clone_from(&new.id);
-            }
-        }
+        // What release 0.7.0 showed has the step of a running rollout.
         if let Some((_, rollout)) = self.machine.running_rollout(self.object) {
             let id = Some(rollout.rule_name());
             shown.rules.retain(|rule| rule.id != id);

@@ -33,6 +33,7 @@ use pennon_raft_store::command::{Kind, ObjectId, Refusal};
 use serde_json::Value;
 
 use crate::managed::Owner;
+use crate::rollouts::Running;
 
 /// The outcome of an edit.
 #[derive(Clone, Default)]
@@ -118,6 +119,16 @@ impl EditError {
             Owner::Experiment { key } => (Kind::Experiment, key),
         };
         Some(ObjectName::new(kind.as_str(), None, key))
+    }
+}
+
+impl Running {
+    /// The refusal to edit a part that it decides.
+    fn manages(&self, part: impl Into<String>) -> EditError {
+        EditError::Managed {
+            part: part.into(),
+            owner: self.owner(),
+        }
     }
 }
 

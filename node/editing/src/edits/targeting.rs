@@ -260,8 +260,10 @@ impl Targeting {
     /// Refuses to change what a rule serves while a rollout decides that, even to what is stored.
     fn check_rule(&self, at: usize) -> Result<(), EditError> {
         match &self.rollout {
-            Some(rollout) => rollout.check_rule(&self.policy, at),
-            None => Ok(()),
+            Some(rollout) if rollout.followed_in(&self.policy) == Some(at) => {
+                Err(rollout.manages(format!("what rule {} serves", at + 1)))
+            }
+            _ => Ok(()),
         }
     }
 

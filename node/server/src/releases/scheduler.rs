@@ -205,6 +205,11 @@ impl Entry {
                     Expected::Present,
                 );
             }
+            (PendingAction::Split, _) => {
+                reason = format!(
+                    "the upgrade moves the step of {reason} out of the policy; no subject's variant changes"
+                );
+            }
             // A failure counts, whatever else has happened to the rollout meanwhile.
             (PendingAction::Count(_), _) => expected = Expected::Present,
             _ => {}

@@ -32,6 +32,7 @@ use pennon_cluster::clock::{Clock, SystemClock};
 use pennon_cluster::store::verify;
 use pennon_editing::compact::Compact;
 use pennon_editing::kinds::KindSpec;
+use pennon_editing::lint::Objects;
 use pennon_editing::present::named;
 use pennon_editing::stored;
 use pennon_evaluator::Code;
@@ -40,7 +41,7 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::disk::RealDisk;
 use pennon_raft_store::legacy::backups::{REDUCED_WARNING, may_be_reduced};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::Predecessor;
+use pennon_raft_store::values::{AppliedFile, Predecessor, StoredValue};
 use serde_json::{Value, json};
 
 /// The longest reason that a node accepts, in bytes.
@@ -304,13 +305,24 @@ pub(crate) async fn restore(command: RestoreCommand, context: CliContext) -> Res
 
 /// The value of an object in a backup. Up to release 0.7.0, a policy had the step of its rollout, which must not come back.
 fn backed_up(backup: &Machine, object: &ObjectId) -> Value {
-    if backup.has_step_in(object)
-        && let Some(text) = backup.stored_policy(object)
-        && let Ok(value) = text.parse()
+    let subject = AppliedFile::subject_or_self(object);
+    let without_step = backup.stored_policy(&subject);
+    let (true, Some(without_step)) = (backup.has_step_in(&subject), without_step) else {
+        return stored::value(backup, object);
+    };
+    let mut text = without_step.to_string();
+    // A record leaves out a file that equals its object. That file still has the step, which would then look like an edit.
+    if let Some(Ok(mut record)) = backup
+        .text(object)
+        .filter(|_| subject != *object)
+        .map(AppliedFile::parse)
     {
-        return value;
+        if let Some(file) = record.text(backup.text(&subject)).map(str::to_owned) {
+            record.set_text(&file, Some(&without_step));
+        }
+        text = record.to_text();
     }
-    stored::value(backup, object)
+    text.parse().unwrap_or_default()
 }
 
 /// A restore, with the node's latest plan for it.

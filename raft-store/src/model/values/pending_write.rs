@@ -79,13 +79,26 @@ impl PendingEffect {
         named.collect()
     }
 
+    /// Its policy, to be compared with a later one. Up to release 0.7.0, a step named the rule that it follows after its rollout.
+    pub(crate) fn after_beside(&self, later: Option<&Policy>) -> Option<Policy> {
+        let mut after = Policy::from_json(&self.after).ok()?;
+        let later_rules = later.iter().flat_map(|policy| &policy.rules);
+        for (own, other) in after.rules.iter_mut().zip(later_rules) {
+            if own.id.as_deref().is_some_and(super::Ramp::is_name) && own.when == other.when {
+                own.id.clone_from(&other.id);
+            }
+        }
+        Some(after)
+    }
+
     /// The objects in which a later effect on the same policy differs, each with both values.
     pub fn differences<'a>(
         &'a self,
         policy: &ObjectId,
         later: &'a Self,
     ) -> Vec<(ObjectId, [&'a Value; 2])> {
-        let [old, new] = [self, later].map(|one| Policy::from_json(&one.after).ok());
+        let new = Policy::from_json(&later.after).ok();
+        let old = self.after_beside(new.as_ref());
         let own = (old != new).then(|| (policy.clone(), [&self.after, &later.after]));
         // What only one side uses comes with a difference in its user.
         let now = later.used(policy);

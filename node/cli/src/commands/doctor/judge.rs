@@ -362,6 +362,7 @@ fn held_level(cluster: &Cluster) -> Option<Finding> {
             ));
         }
     };
+    let text = format!("{text}; meanwhile no rollout starts or takes a step");
     Some(Finding::new(State::Good, CHECK, text))
 }
 

@@ -46,7 +46,7 @@ const resultText = ({ result, name = '' }, flag) =>
 function changeLabels(page, key) {
   const titles = new Map();
   const idOf = (/** @type {{kind: string, version: number}} */ { kind, version }) =>
-    `${kind} ${version}`;
+    `${kind === 'overlay' ? 'policy' : kind} ${version}`;
   return async (/** @type {FlagTraffic} */ { changes, start }) => {
     if (changes.some((one) => !titles.has(idOf(one)))) {
       const query = {

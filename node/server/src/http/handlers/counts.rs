@@ -113,7 +113,7 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
         series: series.collect(),
         readers: readers.collect(),
         gaps: gaps.collect(),
-        changes: changes_since(core, [object, policy], from_ms).await?
+        changes: changes_since(core, &policy, from_ms).await?
     });
     Ok(Answer::json(read.decided, json::text(&body)))
 }
@@ -187,11 +187,12 @@ fn exits(census: &Census, environment: &EnvironmentKey) -> Option<String> {
 
 async fn changes_since(
     core: &Core,
-    objects: [ObjectId; 2],
+    policy: &ObjectId,
     from_ms: u64,
 ) -> Result<Vec<api::LastChange>, Problem> {
     let mut by_version = BTreeMap::new();
-    for object in objects {
+    for kind in [Kind::Flag, Kind::Overlay, Kind::Policy] {
+        let object = policy.sibling(kind);
         let found = core.history(&object, None, CHANGES_MAX).await;
         let found = found.map_err(|why| Problem::unread(&why))?;
         let recent = found.into_iter().filter(|change| change.time_ms >= from_ms);
