@@ -168,11 +168,9 @@ test('the rule and default of a rollout are read-only, and a new exclusion holds
 
   await ui.field('Edit as JSON').check();
   const saved = await savedPolicy(cluster);
-  await ui.fill('JSON', JSON.stringify({ ...saved, rules: saved.rules.slice(0, 1) }));
+  await ui.fill('JSON', JSON.stringify({ ...saved, default: { variant: 'on' } }));
   await ui.click('Review and save');
-  await expect(page.getByRole('dialog')).toContainText(
-    `this removes the rule of rollout ${pending}`,
-  );
+  await expect(page.getByRole('dialog')).toContainText(new RegExp(`${pending} .* lapses`));
 });
 
 test('a new rule that serves false goes first', async ({ page, ui, cluster }) => {
@@ -267,16 +265,13 @@ test('a draft outlives the start, a step and the end of a rollout', async ({
   await expect(ruleBox(page, 2)).toContainText('10% true');
   await ui.save();
   await addRule(page, ui, 'country', 'AT', 'off');
-  await expect(ruleBox(page, 2)).toContainText('60% true');
+  await expect(ruleBox(page, 3)).toContainText('60% true');
   await cluster.call(`pending-changes/${pending}:pause`, {});
   await ui.save();
-  expect((await savedPolicy(cluster)).rules[2].serve.rollout.weights[0]).toEqual({
-    variant: 'on',
-    weight: 6000,
-  });
+  expect(await variantsOf(cluster, { country: 'FR' })).toEqual(new Set(['off', 'on']));
   await addRule(page, ui, 'country', 'CH', 'off');
   await cluster.call(`pending-changes/${pending}:cancel`, {});
-  await expect(ruleBox(page, 3)).toContainText('has ended');
+  await expect(ruleBox(page, 4)).toHaveCount(0);
   await ui.save();
   expect((await savedPolicy(cluster)).rules.map(({ when }) => when[0].values)).toEqual([
     ['DE'],
@@ -285,7 +280,7 @@ test('a draft outlives the start, a step and the end of a rollout', async ({
   ]);
 });
 
-test('a moved rule merges with the start of a rollout', async ({ ui, cluster }) => {
+test('a moved rule merges with the start of a rollout', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(
     put('policy', 'checkout', policy([rule('plan', ['pro']), rule('country', ['DE'], 'off')])),
@@ -293,10 +288,29 @@ test('a moved rule merges with the start of a rollout', async ({ ui, cluster }) 
   await ui.open('flags/checkout/targeting');
   await ui.click('Move up');
   await startRollout(cluster, [5, 100]);
-  const [pro, germans, managed] = (await savedPolicy(cluster)).rules;
+  const [pro, germans] = (await savedPolicy(cluster)).rules;
   await ui.sees('Managed by');
   await ui.save();
-  expect(await savedPolicy(cluster)).toEqual(policy([germans, pro, managed]));
+  expect(await savedPolicy(cluster)).toEqual(policy([germans, pro]));
+  await expect(ruleBox(page, 3)).toContainText('5% true');
+});
+
+test('beside the rollout of a rule, its conditions and the default are editable', async ({
+  page,
+  ui,
+  cluster,
+}) => {
+  await cluster.furnish();
+  await cluster.write(put('policy', 'checkout', policy([rule('country', ['DE'], 'off')])));
+  await startRollout(cluster, [40, 100], { rule: '1' });
+  await ui.open('flags/checkout/targeting');
+  await ui.openRules();
+  await ui.fill('Values', 'AT');
+  await expect(ruleBox(page, 1)).toContainText('runs, this rule serves 40% true');
+  await ui.inspect('rule-of-a-rollout');
+  await ui.save();
+  expect(await variantsOf(cluster, { country: 'AT' })).toEqual(new Set(['off', 'on']));
+  await expect(page.locator('.card', { hasText: 'Default rule' })).not.toContainText('Managed by');
 });
 
 test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) => {
@@ -307,12 +321,12 @@ test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) =>
   await ui.fill('Values', 'AT');
   await cluster.write(put('policy', 'checkout', policy([rule('country', ['CH'], 'off')])));
   await startRollout(cluster, [5, 100]);
-  const [, managed] = (await savedPolicy(cluster)).rules;
   await ui.sees('Managed by');
   await ui.click('Review and save');
   await ui.click('Review overwriting their change');
   await ui.confirm();
-  expect(await savedPolicy(cluster)).toEqual(policy([rule('country', ['AT'], 'off'), managed]));
+  expect(await savedPolicy(cluster)).toEqual(policy([rule('country', ['AT'], 'off')]));
+  await ui.sees('Managed by');
 });
 
 test('a staff-only draft stays staff-only when the switch is pressed first', async ({

@@ -235,7 +235,6 @@ test('schedule a change, run a rollout and add a webhook', async ({
   expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({
     enabled: true,
     default: { variant: 'off' },
-    rules: [],
   });
 
   // A new flag with the same key has no releases.

@@ -284,6 +284,19 @@ test('the incident view undoes a value and cancels a rollout', async ({ page, ui
   expect((await cluster.call('flags/limit')).value.variants).toEqual({ std: 1 });
 });
 
+test('a paused schedule that is moved says that it stays paused', async ({ page, ui, cluster }) => {
+  const { pending } = await cluster.call(
+    'environments/staging/flags/checkout:enable?at=2099-01-08T20:00:00Z',
+    {},
+  );
+  await cluster.call(`pending-changes/${pending}:pause`, {});
+  await ui.open(`releases/${pending}`);
+  await ui.click('Move');
+  await ui.fill('Apply later', '2099-02-07T18:00');
+  await page.getByRole('dialog').getByRole('button', { name: 'Move', exact: true }).click();
+  await ui.sees('The change is not applied yet. It stays paused');
+});
+
 test('a schedule is moved', async ({ page, ui, cluster }) => {
   const { pending } = await cluster.call(
     'environments/staging/flags/checkout:disable?at=2099-01-08T20:00:00Z',

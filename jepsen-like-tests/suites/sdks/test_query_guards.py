@@ -123,7 +123,9 @@ def test_a_rejected_query_refuses_the_start(world, query, said):
 
 def test_a_dead_service_does_not_advance_on_its_old_samples(world):
     world.samples["job_errors"] = 0
-    world.start("probe", "--steps 100 --every 1s --guard-query job_errors --guard-max 1")
+    world.start(
+        "probe", "--steps 100 --every 1s --guard-query job_errors --guard-max 1"
+    )
     world.reaches("probe", lambda change: change["state"] == "applied")
     # The exporter stands for the service. The range has its samples for ten more seconds.
     with world.exporter_killed():

@@ -130,6 +130,8 @@ impl Policies {
         }
         cli.request_rollout("held-rollout --guard converted")
             .await?;
+        // It would start as soon as an older node leads.
+        cli.run("rollout pause held-rollout").await?;
         cli.run("rollout cancel held-cancelled").await?;
         cli.run("flag target held-schedule tester --serve on --at +1d")
             .await
@@ -138,6 +140,7 @@ impl Policies {
 
     pub(crate) async fn continue_after_return(&self, cluster: &Cluster, old: &Path) -> Result<()> {
         let cli = Cli::new(old, cluster, 2);
+        cli.run("rollout resume held-rollout").await?;
         let waiting = cli.run("rollout get held-rollout").await?;
         cli.await_first_step(waiting["key"].as_str().unwrap_or_default())
             .await?;

@@ -88,14 +88,23 @@ export function rolloutParts(env, description, saved) {
       if (!followed) return undefined;
       if (isSame(rule, followed)) followedBy.set(rule, step.rollout);
       if (followedBy.get(rule) !== step.rollout) return undefined;
-      return hint('While ', link(env, step), ' runs, this rule serves ', h('b', null, step.serves), '.');
+      return hint(
+        'While ',
+        link(env, step),
+        ' runs, this rule serves ',
+        h('b', null, step.serves),
+        '.',
+      );
     },
     /** A default that the draft has changed keeps its fields. @type {(policy: Json, base: Json, fields: unknown) => unknown} */
     default(policy, base, fields) {
       const owner = { rollout: description?.default_rollout, serves: description?.default };
       if (!owner.rollout) return fields;
       if (isSame(policy.default, base.default)) return view(env, owner, {});
-      return [notice('Your draft changes the default, which ', link(env, owner), ' manages.'), fields];
+      return [
+        notice('Your draft changes the default, which ', link(env, owner), ' manages.'),
+        fields,
+      ];
     },
   };
 }

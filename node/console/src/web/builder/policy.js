@@ -307,7 +307,9 @@ export async function targeting(page, flag) {
           addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
         ),
         rulesCard(policy, [...segments.keys()], redraw, {
-          outcome: (rule) => !rollout.remark(rule) && serveFields(rule, 'serve', config, redraw, page.result?.bucket_by),
+          outcome: (rule) =>
+            !rollout.remark(rule) &&
+            serveFields(rule, 'serve', config, redraw, page.result?.bucket_by),
           wording: { env: page.env, flag: config },
           actions: (rule) => ruleActions(page, flag, rule, saved()?.rules ?? []),
           suggestions,

@@ -47,7 +47,8 @@ function diffOf({ kind, key, environment, version, ...line }, flags) {
 /** @param {Json} line @param {Json} scope The flag and environment that the page already names. */
 function sentence({ kind, environment, key, op, title, short_title, after }, scope) {
   // A rollout's step or its end changes what the policy serves.
-  if (kind === 'overlay') return sentence({ kind: 'policy', environment, key, op: 'change', title }, scope);
+  if (kind === 'overlay')
+    return sentence({ kind: 'policy', environment, key, op: 'change', title }, scope);
   if (kind === 'pending' && title) return pendingTitle({ title, short_title }, after, scope);
   if (key === scope.flag) {
     if (kind === 'kill-switch') return op === 'delete' ? 'Lifted the kill switch' : 'Turned off';
@@ -143,7 +144,10 @@ async function entryBody(page, lines, all) {
     // A policy cannot come back without its flag and variants. With no environment, an undo covers the flag and all its policies.
     const scope = kind === 'policy' && reducedFlags.has(key) ? undefined : environment;
     return [
-      [h('b', null, objectTitle({ kind: kind === 'overlay' ? 'policy' : kind, key, environment })), diffOf(line, flags)],
+      [
+        h('b', null, objectTitle({ kind: kind === 'overlay' ? 'policy' : kind, key, environment })),
+        diffOf(line, flags),
+      ],
       isAllowed &&
         reviewButton(page, 'Undo', () => ({ undo: { version, key, environment: scope } })),
     ];
