@@ -52,6 +52,10 @@ impl Twins {
                 next.without.run(command)?;
                 next.without.follow_switch(&next.with);
             }
+            Command::PromoteHere if self.with.is_rolling() => {
+                next.without.run(command)?;
+                next.without.follow_buckets(&next.with);
+            }
             _ => next.without.run(command)?,
         }
         // A percentage that was kept is the user's own from now on.
@@ -184,7 +188,7 @@ impl Findings {
         let mut rare = self.taken.iter().filter(|(_, [_, at_100])| *at_100 == 0);
         assert_eq!(rare.next().map(|(kind, _)| &**kind), Some("StartRollout"));
         assert_eq!(rare.next(), None);
-        assert_eq!(self.taken.len(), 21);
+        assert_eq!(self.taken.len(), 22);
     }
 }
 

@@ -290,6 +290,12 @@ impl Side {
 
     /// Turns the flag off if the end of the other side's rollout has done so.
     pub(super) fn follow_switch(&mut self, other: &Self) {
+        // That end also returns the kill switch that the start has ended, and an undo deletes no policy under one.
+        let is_killed = other.world.machine.kill_switch(&policy_id(HERE)).is_some();
+        if is_killed && self.value().is_null() {
+            self.put_knowingly(&other.value());
+            self.world.take(HERE, &Step::Switch(false)).unwrap();
+        }
         if other.is_enabled() || !self.is_enabled() {
             return;
         }
@@ -298,6 +304,23 @@ impl Side {
         match other.world.machine.kill_switch(&policy_id(HERE)) {
             Some(_) => drop(self.world.take(HERE, &Step::Switch(false)).unwrap()),
             None => self.put_knowingly(&value),
+        }
+    }
+
+    /// A split that is promoted beside a rollout takes the buckets of the step, so that nobody loses the variant (E2).
+    pub(super) fn follow_buckets(&mut self, other: &Self) {
+        let [Ok(mut own), Ok(theirs)] =
+            [self.value(), other.value()].map(|value| Policy::from_json(&value))
+        else {
+            return;
+        };
+        for (rule, beside) in own.rules.iter_mut().zip(theirs.rules) {
+            if rule.serve.percentages() == beside.serve.percentages() {
+                rule.serve = beside.serve;
+            }
+        }
+        if Policy::from_json(&self.value()).is_ok_and(|stored| stored != own) {
+            self.put_knowingly(&own.to_json());
         }
     }
 
