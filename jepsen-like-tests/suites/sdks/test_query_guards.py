@@ -132,7 +132,7 @@ def test_a_dead_service_does_not_advance_on_its_old_samples(world):
         started = world.start("dies", guard("max_over_time(job_errors[10s])"))
         change = world.reaches("dies", lambda change: change.get("blind"))
     assert "one step every 10s" in started.stdout
-    assert change["step"] == 1 and "no samples" in change["blind"]
+    assert change["step"] == 1 and "returned no data" in change["blind"]
     world.cluster.cli("rollout cancel dies -e production")
 
 
