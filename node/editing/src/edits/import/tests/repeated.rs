@@ -235,6 +235,11 @@ fn a_managed_policy_only_takes_the_vendors_off() {
         "rollout": {"steps": [10, 100], "every_seconds": 60, "variant": "true", "control": "false"},
         "step": 1,
         "state": "active",
+        "authors": [],
+        "environments": ["prod"],
+        "needs_approval": false,
+        "due_ms": 0,
+        "timeline": [],
     });
     let rollout = serde_json::from_value(rollout).unwrap();
     existing.pending.insert("p1".into(), rollout);
