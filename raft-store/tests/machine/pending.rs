@@ -432,11 +432,13 @@ fn a_guarded_rollout_from_before_the_upgrade_keeps_one_phase_and_other_edits_and
     store_as_layered(&mut cluster, &key);
     for slots in [200, 5_000, 10_000] {
         cluster.step(&key);
-        let mut edited = cluster.policy_now();
+        let served = cluster.machine.served_policy(&policy("f")).unwrap();
+        let served: Value = serde_json::from_str(&served).unwrap();
         assert_eq!(
-            edited["rules"][0]["serve"]["rollout"]["experiment"]["layer"]["range"],
+            served["rules"][0]["serve"]["rollout"]["experiment"]["layer"]["range"],
             json!([0, slots])
         );
+        let mut edited = cluster.policy_now();
         edited["targets"] = json!([{"variant": "on", "subjects": [slots.to_string()]}]);
         cluster.written(vec![put(policy("f"), &edited.to_string())]);
     }
@@ -461,7 +463,7 @@ fn a_guarded_rollout_from_before_the_upgrade_keeps_one_phase_and_other_edits_and
     );
     assert_eq!(
         cluster.policy_now(),
-        json!({"enabled": true, "default": {"variant": "off"}, "rules": [], "targets": [{"variant": "on", "subjects": ["10000"]}]})
+        json!({"enabled": true, "default": {"variant": "off"}, "targets": [{"variant": "on", "subjects": ["10000"]}]})
     );
     assert!(cluster.machine.pending(&key).unwrap().awaits_receipt());
 }
@@ -483,6 +485,6 @@ fn resuming_or_aborting_a_killed_rollout_never_enables_the_flag() {
     );
     assert_eq!(
         cluster.policy_now(),
-        json!({"enabled": false, "default": {"variant": "off"}, "rules": []})
+        json!({"enabled": false, "default": {"variant": "off"}})
     );
 }

@@ -112,7 +112,7 @@ fn a_withdrawal_and_a_rollback_restore_the_policy() {
         cluster.act(&key, PendingAction::RollBack(Evidence::default())),
         RolledBack
     );
-    assert_eq!(cluster.policy_now()["rules"], json!([]));
+    assert_eq!(cluster.policy_now().get("rules"), None);
     assert_eq!(cluster.by_host(), [0, 0, 0]);
 }
 

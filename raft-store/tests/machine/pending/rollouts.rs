@@ -59,7 +59,7 @@ fn the_last_step_of_a_guarded_rollout_is_watched_and_can_be_taken_back() {
         let watched = cluster.served();
         assert_eq!(cluster.step(&key), Applied);
         assert_eq!(cluster.served(), watched);
-        assert_eq!(cluster.policy_now()["rules"], json!([]));
+        assert_eq!(cluster.policy_now().get("rules"), None);
     }
 }
 
@@ -91,7 +91,7 @@ fn a_suspended_rollout_lapses_when_it_is_replaced_and_takes_nothing_back() {
 }
 
 #[test]
-fn a_flag_that_was_enabled_or_targeted_since_stays_enabled_unless_its_default_would_launch() {
+fn a_flag_that_was_enabled_or_targeted_since_stays_enabled_and_launches_nothing() {
     for (is_targeted, default) in [(false, "off"), (true, "off"), (false, "on"), (true, "on")] {
         let mut cluster = cluster("{}");
         cluster.set(&json!({"enabled": false, "default": {"variant": default}}).to_string());
@@ -105,17 +105,14 @@ fn a_flag_that_was_enabled_or_targeted_since_stays_enabled_unless_its_default_wo
             cluster.written(vec![switch("f", true)]);
         }
         cluster.act(&key, PendingAction::Cancel);
-        assert_eq!(cluster.policy_now()["enabled"], default == "off");
-        assert_eq!(cluster.policy_now()["default"]["variant"], default);
-        assert_eq!(
-            cluster.served().len(),
-            usize::from(is_targeted && default == "off")
-        );
+        assert_eq!(cluster.policy_now()["enabled"], true);
+        assert_eq!(cluster.policy_now()["default"]["variant"], "off");
+        assert_eq!(cluster.served().len(), usize::from(is_targeted));
     }
 }
 
 #[test]
-fn an_abort_restores_the_earlier_default() {
+fn enabling_a_flag_after_its_first_rollout_was_cancelled_serves_nobody() {
     for has_policy in [true, false] {
         let mut cluster = cluster("{}");
         cluster.set(DISABLED);
@@ -126,18 +123,13 @@ fn an_abort_restores_the_earlier_default() {
         cluster.act(&key, PendingAction::Cancel);
         assert_eq!(cluster.served().len(), 0);
         cluster.written(vec![switch("f", true)]);
-        assert_eq!(cluster.served().len(), if has_policy { 1_000 } else { 0 });
+        assert_eq!(cluster.served().len(), 0);
     }
 }
 
 #[test]
-fn enabling_a_flag_after_its_rollback_serves_only_a_default_that_is_known_to_be_chosen() {
-    for (is_layered, has_policy, served) in [
-        (true, true, 0),
-        (true, false, 0),
-        (false, true, 1_000),
-        (false, false, 0),
-    ] {
+fn enabling_a_flag_after_its_rollback_serves_nobody() {
+    for (is_layered, has_policy) in [(true, true), (true, false), (false, true), (false, false)] {
         let mut cluster = cluster("{}");
         cluster.set(DISABLED);
         if !has_policy {
@@ -151,7 +143,7 @@ fn enabling_a_flag_after_its_rollback_serves_only_a_default_that_is_known_to_be_
         cluster.step(&key);
         cluster.act(&key, roll_back());
         cluster.written(vec![switch("f", true)]);
-        assert_eq!(cluster.served().len(), served);
+        assert_eq!(cluster.served().len(), 0);
     }
 }
 
