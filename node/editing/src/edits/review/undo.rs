@@ -8,10 +8,10 @@ use pennon_client::api;
 use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, MemberAction, MemberEdit, Version};
-use pennon_raft_store::command::{Change, Expected, Kind, ObjectId};
+use pennon_raft_store::command::{Change, Expected, Kind, ObjectId, Origin};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::merge::merge;
-use pennon_raft_store::plan::RequestedWrite;
+use pennon_raft_store::plan::{DraftBatch, Request, RequestedWrite};
 use pennon_raft_store::values::{KillSwitch, PendingAction};
 use serde::Deserialize;
 use serde_json::Value;
@@ -321,10 +321,23 @@ impl Editor {
             UndoScope::WholePolicy,
             &mut edited.notes,
         )?;
+        let mut actions = Vec::new();
+        if let Some(rollout) = Running::of(&self.view, &object)
+            && rollout.started > edit.version
+        {
+            let cancellation = self.cancellation(&rollout, &mut edited.notes);
+            actions.push(cancellation.ok_or_else(|| rollout.manages(format!("the {object}")))?);
+        }
+        // The policy is written after the cancellation, which brings back a kill switch that the rollout had ended.
+        let mut cancelled = DraftBatch::on(&self.view).at(self.now_ms);
+        if !actions.is_empty() {
+            cancelled.plan(&Request::new(actions.clone(), Origin::new("preview", None)));
+        }
         let mut left_off = value.clone();
-        // If only the switch differs, the planner refuses it, and says how to end a kill switch.
-        if let Some(record) = stored::leave_off(&self.view, &object, &mut left_off)
-            && Policy::from_json(&left_off).ok() != stored::policy(&self.view, &object)
+        // If it would only turn the switch, the planner refuses it, and says how to end a kill switch.
+        if let Some(record) = stored::leave_off(cancelled.machine(), &object, &mut left_off)
+            && (!actions.is_empty()
+                || Policy::from_json(&left_off).ok() != stored::policy(&self.view, &object))
         {
             edited.notes.push(stays_off(&object, &record));
             value = left_off;
@@ -333,13 +346,6 @@ impl Editor {
         if let Some(record) = &then.kill_switch {
             let id = object.sibling(Kind::KillSwitch);
             self.restore_kill_switch(&id, record.clone(), &mut edited);
-        }
-        let mut actions = Vec::new();
-        if let Some(rollout) = Running::of(&self.view, &object)
-            && rollout.started > edit.version
-        {
-            let cancellation = self.cancellation(&rollout, &mut edited.notes);
-            actions.push(cancellation.ok_or_else(|| rollout.manages(format!("the {object}")))?);
         }
         let has_more = edited.values.len() + actions.len() > 1;
         let mut preview = self.review_with(edited, actions, Naming::None, None)?;
