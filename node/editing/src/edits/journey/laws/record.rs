@@ -595,6 +595,9 @@ impl Record {
         }
         if matches!(command, Command::Promote | Command::UndoTo(_)) {
             now.asked.is_on &= !self.environment().is_killed;
+            // Cancelling a rollout brings back the kill switch that its start had ended.
+            let has_cancelled = self.now().rollout.is_some() && now.rollout.is_none();
+            now.asked.is_on &= !(has_cancelled && response.has_lasting_kill_switch);
         }
         if let Some(rollout) = &now.rollout {
             self.rollouts[rollout.number].was_disabled |= !now.asked.is_on;
