@@ -484,7 +484,9 @@ impl Editor {
             .find(|(object, _)| object.kind() == Kind::Flag)
             .and_then(|(_, value)| Flag::from_json(value).ok());
         let cancels = actions.iter().any(|action| action.operation.is_stop());
-        let mut writes = Vec::new();
+        // Actions go first: a cancellation can bring back a kill switch, which the writes must respect.
+        preview.changes.extend(actions.iter().map(action_change));
+        let mut writes = actions;
         for (object, value) in values {
             // A note quotes a kill switch that comes back.
             if object.kind() != Kind::KillSwitch {
@@ -507,8 +509,6 @@ impl Editor {
             preview.changes.push(change);
             writes.push(write);
         }
-        preview.changes.extend(actions.iter().map(action_change));
-        writes.extend(actions);
         self.complete(preview, writes, naming)
     }
 

@@ -150,8 +150,9 @@ impl RevertCommand {
                         _ => Version::ZERO,
                     };
                     let policy = Change::new(place.clone(), Some(value.clone()), Some(version));
-                    let mut changes = vec![json!(policy)];
-                    changes.extend(others.iter().cloned());
+                    // In the order in which the node reviewed them.
+                    let mut changes = others.clone();
+                    changes.push(json!(policy));
                     ops::PostChanges::new(&json!(changes))
                 };
                 let sent = write::send_object(context, place, precondition, post, &why, &self.live);
@@ -225,12 +226,15 @@ fn report_with_others(
     place: &ObjectName,
     others: &[Value],
 ) -> Result<(), Failure> {
-    let Some(saved) = saved.map(write::only_write) else {
+    let Some(mut saved) = saved else {
         return Ok(());
     };
-    // The first result can be that of a cancellation.
-    let mut json = saved.review.added_to(json!(*saved));
-    json["key"] = place.key.as_str().into();
+    saved.response = saved.response.map(|mut set| {
+        set.results.retain(|result| result.object == *place);
+        set
+    });
+    let saved = write::only_write(saved);
+    let json = saved.review.added_to(json!(*saved));
     let mut text = format!("{}: version {}", place.key, saved.version);
     for change in others {
         text += match change["kind"] == Kind::KillSwitch.as_str() {

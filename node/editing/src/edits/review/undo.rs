@@ -331,6 +331,7 @@ impl Editor {
         // The policy is written after the cancellation, which brings back a kill switch that the rollout had ended.
         let mut cancelled = DraftBatch::on(&self.view).at(self.now_ms);
         if !actions.is_empty() {
+            // If it is refused, the review below is refused for the same reason.
             cancelled.plan(&Request::new(actions.clone(), Origin::new("preview", None)));
         }
         let mut left_off = value.clone();
@@ -347,13 +348,11 @@ impl Editor {
             let id = object.sibling(Kind::KillSwitch);
             self.restore_kill_switch(&id, record.clone(), &mut edited);
         }
-        let has_more = edited.values.len() + actions.len() > 1;
-        let mut preview = self.review_with(edited, actions, Naming::None, None)?;
         // Callers take the last change for the policy. So it follows the others, even if it is unchanged.
-        if has_more {
-            preview
-                .changes
-                .retain(|change| change["kind"] != Kind::Policy.as_str());
+        edited.values.reverse();
+        let mut preview = self.review_with(edited, actions, Naming::None, None)?;
+        let last = preview.changes.last();
+        if last.is_some_and(|change| change["kind"] != Kind::Policy.as_str()) {
             preview.changes.push(self.change(object, value).0);
         }
         Ok(preview)
