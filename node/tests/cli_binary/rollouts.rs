@@ -150,6 +150,30 @@ fn going_back_to_before_its_start_cancels_a_rollout() {
 }
 
 #[test]
+fn an_undo_whose_cancellation_brings_back_a_kill_switch_leaves_the_flag_off() {
+    let node = node();
+    let was_on = version(&node);
+    node.run("flag disable f -e a --reason incident").exits(0);
+    start(&node, "--steps 50,100 --yes");
+    let undone = node.run(&format!("policy undo f -e a --to {was_on} -o json"));
+    let (undone, policy) = (undone.exits(0).json(), stored(&node));
+    assert_eq!(undone["key"], "f");
+    assert_eq!(undone["version"], policy["version"]);
+    assert_eq!(policy["value"]["enabled"], false);
+    assert_eq!(rollout(&node)["state"], "cancelled");
+    assert_serves(&node, "incident");
+}
+
+#[test]
+fn a_range_whose_length_is_unknown_starts_no_rollout() {
+    let node = node();
+    let line = "rollout start f -e a --steps 50,100 --every 1s --guard-max 1 --guard-query";
+    node.run_with(line, &["rate(errors[5m*2])"])
+        .exits(1)
+        .complains_or_prints("[5m*2]");
+}
+
+#[test]
 fn only_what_its_rule_serves_is_refused_beside_the_rollout_of_a_rule() {
     let node = node();
     start(&node, "--rule pilot --steps 50,100");

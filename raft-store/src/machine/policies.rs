@@ -33,13 +33,15 @@ impl Machine {
     pub fn served_policy(&self, policy: &ObjectId) -> Option<Arc<str>> {
         let text = &self.object(policy)?.value;
         let overlay = self.object(&policy.sibling(Kind::Overlay));
-        match overlay.filter(|_| !self.features.has(Planted::ReadsStoredPolicy)) {
-            // The planner has compiled both together.
-            Some(overlay) => Overlay::served_text(text, &overlay.value)
-                .ok()
-                .map(Into::into),
-            None => Some(text.clone()),
+        let Some(overlay) = overlay else {
+            return Some(text.clone());
+        };
+        if self.features.has(Planted::ReadsStoredPolicy) {
+            return Some(text.clone());
         }
+        let served = Overlay::served_text(text, &overlay.value);
+        debug_assert!(served.is_ok(), "the planner compiles both together");
+        served.ok().map(Into::into)
     }
 
     /// The step that is laid over [`Self::stored_policy`].

@@ -28,7 +28,7 @@ use serde_path_to_error::Segment;
 pub use self::{
     alert::*, applied_file::*, autopilot::*, canary::*, erasure::*, experiment::*, guard::*,
     kill_switch::*, metric::*, overlay::*, pause::*, pending::*, pending_write::*, predecessor::*,
-    ramp::*, retention::*, sums::*, watermark::*, webhook::*,
+    query_range::unreadable_range, ramp::*, retention::*, sums::*, watermark::*, webhook::*,
 };
 
 /// The value of an object kind.

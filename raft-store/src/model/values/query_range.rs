@@ -4,7 +4,20 @@ use std::time::Duration;
 
 /// The longest range or subquery of a query, such as `[5m]` or `[1h:1m]`. An offset adds nothing.
 pub(super) fn longest_range(query: &str) -> Duration {
-    let mut longest = Duration::ZERO;
+    // No rollout starts with an unreadable range, but one from the previous release may have it.
+    let ranges = ranges(query);
+    let lengths = ranges.iter().filter_map(|range| duration(range));
+    lengths.max().unwrap_or_default()
+}
+
+/// The first range of a query whose length is unknown, such as the expression `5m*2`.
+pub fn unreadable_range(query: &str) -> Option<String> {
+    let mut ranges = ranges(query).into_iter();
+    ranges.find(|range| duration(range).is_none())
+}
+
+fn ranges(query: &str) -> Vec<String> {
+    let mut ranges = Vec::new();
     let mut characters = query.chars();
     while let Some(character) = characters.next() {
         match character {
@@ -20,19 +33,19 @@ pub(super) fn longest_range(query: &str) -> Duration {
                 let inside = characters
                     .by_ref()
                     .take_while(|inner| !":]".contains(*inner));
-                longest = longest.max(duration(String::from_iter(inside).trim()));
+                ranges.push(String::from_iter(inside).trim().to_owned());
             }
             _ => {}
         }
     }
-    longest
+    ranges
 }
 
-/// A number alone is seconds. Prometheus rejects what is no duration, and then the rollout does not start.
-fn duration(text: &str) -> Duration {
+/// A number alone is seconds.
+fn duration(text: &str) -> Option<Duration> {
     match text.parse() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).unwrap_or_default(),
-        Err(_) => humantime::parse_duration(text).unwrap_or_default(),
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => humantime::parse_duration(text).ok(),
     }
 }
 

@@ -19,7 +19,7 @@ use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
     AppliedFile, Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
-    Shortcut, StoredValue,
+    Shortcut, StoredValue, unreadable_range,
 };
 use serde_json::Value;
 
@@ -227,6 +227,11 @@ async fn try_queries(call: &Call, ramp: &Ramp) -> Result<Vec<Warning>, Problem> 
     let mut notes = Vec::new();
     let refused = |why: String| Err(Problem::faults(&[Fault::new("/query", why)]));
     for guard in ramp.all_guards().filter(|guard| guard.query.is_some()) {
+        if let Some(range) = guard.query.as_deref().and_then(unreadable_range) {
+            return refused(format!(
+                "each step waits for the query's range, so write [{range}] as one duration, such as [10m]"
+            ));
+        }
         let Some(server) = &call.app.integrations.prometheus else {
             return refused("needs --prometheus-url or --prometheus-file on the nodes".into());
         };
