@@ -12,7 +12,7 @@ use pennon_events::exposures::HELD_DEFAULT;
 use pennon_raft_store::raft::RaftOptions;
 
 use super::control::Control;
-use super::episodes::Scenario;
+use super::episodes::{Disks, Scenario};
 use super::network::{Filter, Ports};
 use super::swarm::{Fault, Parameters, Planned, Shape, Target};
 
@@ -28,14 +28,14 @@ impl Control {
             Control::LocalReads | Control::NewerOnly => one_lags_and_all_roam(),
             Control::FreshOnReceipt => one_is_cut_off(),
             Control::UselessLeader => leader_fails(
-                0,
+ Disks::Usual,
                 [
                     Fault::Filter(Filter::Inbound(Ports::All)),
                     Fault::FrozenVolume,
                 ],
             ),
             // With syncs of two seconds, one of the hasty elections can succeed by chance within the bound.
-            Control::HastyElections => leader_fails(3_000, [Fault::Filter(Filter::Outbound)]),
+            Control::HastyElections => leader_fails(Disks::AllSlow(3_000), [Fault::Filter(Filter::Outbound)]),
             Control::Pending(_) => Parameters {
                 seconds: 25,
                 pause: Duration::from_millis(400),
@@ -83,12 +83,12 @@ fn calm() -> Parameters {
     }
 }
 
-/// One leader after another has a lasting fault, while each sync takes so long.
-fn leader_fails(sync_ms: u64, faults: impl IntoIterator<Item = Fault>) -> Parameters {
+/// One leader after another has a lasting fault.
+fn leader_fails(disks: Disks, faults: impl IntoIterator<Item = Fault>) -> Parameters {
     let mut parameters = calm().without_episodes();
     for fault in faults {
         let scenario = Scenario {
-            sync_ms,
+            disks,
             leader: Some(fault),
             followers: Vec::new(),
         };

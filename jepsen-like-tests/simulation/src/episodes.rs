@@ -21,6 +21,15 @@ const SETTLED_MS: u64 = 12_000;
 /// When the leader fails or hands over in an episode of slow disks.
 const LEADER_CHANGE_MS: u64 = 6_000;
 
+/// How long the one slow sync of [`Disks::SlowOnce`] takes.
+const SLOW_ONCE_MS: u64 = 3_000;
+
+/// A write that takes longer than an episode to leave the leader.
+pub(crate) const TRICKLE: Fault = Fault::Narrow {
+    bytes_per_second: 20_000,
+    ids: 20_000,
+};
+
 /// A time during which the same faults last.
 #[derive(Clone, Debug)]
 pub(crate) struct Episode {
@@ -33,10 +42,20 @@ pub(crate) struct Episode {
     pub(crate) keeps_leader: bool,
 }
 
+/// How long the syncs of the sound voters take, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Disks {
+    Usual,
+    AllSlow(u64),
+    /// Those of one follower.
+    OneSlow(u64),
+    /// One sync is slow on all nodes, and the leader fails meanwhile.
+    SlowOnce,
+}
+
 /// The faults of one episode.
 pub(crate) struct Scenario {
-    /// The time of each sync on all nodes, or 0 for their usual time.
-    pub(crate) sync_ms: u64,
+    pub(crate) disks: Disks,
     pub(crate) leader: Option<Fault>,
     pub(crate) followers: Vec<Fault>,
 }
@@ -52,16 +71,25 @@ impl Scenario {
                 2 => Some(Fault::Transfer),
                 _ => Some(node_fault(random)),
             };
+            let disks = match random.random_range(0..4) {
+                0 => Disks::OneSlow(sync_ms),
+                1 => Disks::SlowOnce,
+                _ => Disks::AllSlow(sync_ms),
+            };
             return Scenario {
-                sync_ms,
+                disks,
                 leader,
                 followers: Vec::new(),
             };
         }
-        let leader = random.random_bool(0.85).then(|| node_fault(random));
+        let leader = match random.random_range(0..20) {
+            0..3 => None,
+            3 => Some(TRICKLE),
+            _ => Some(node_fault(random)),
+        };
         let followers = minority - usize::from(leader.is_some());
         Scenario {
-            sync_ms: 0,
+            disks: Disks::Usual,
             leader,
             followers: (0..followers).map(|_| node_fault(random)).collect(),
         }
@@ -133,48 +161,62 @@ impl Parameters {
     /// Extends the run by one episode. `first_follower` chooses the faulty followers.
     pub(crate) fn add_episode(&mut self, scenario: Scenario, first_follower: usize) {
         let start_ms = self.seconds * 1_000;
-        let from_ms = match scenario.sync_ms {
-            0 => start_ms,
-            _ => start_ms + LEADER_CHANGE_MS,
+        let (sync_ms, fail_ms) = match scenario.disks {
+            Disks::Usual => (0, start_ms),
+            Disks::AllSlow(ms) | Disks::OneSlow(ms) => (ms, start_ms + LEADER_CHANGE_MS),
+            Disks::SlowOnce => (0, start_ms + SLOW_ONCE_MS / 2),
         };
-        if scenario.sync_ms >= 1_000 {
+        let from_ms = match scenario.disks {
+            // Until that sync has ended, no voter is sound.
+            Disks::SlowOnce => fail_ms + SLOW_ONCE_MS,
+            _ => fail_ms,
+        };
+        if sync_ms >= 1_000 {
             // Each new segment takes several syncs. With a thousandth of the real size, the workload alone would
             // then exceed what the log can take.
             self.segment_bytes = self.segment_bytes.max(1 << 20);
         }
-        let until_ms = from_ms + bound_ms(scenario.sync_ms) + SETTLED_MS;
+        let until_ms = from_ms + bound_ms(sync_ms) + SETTLED_MS;
         self.episodes.push(Episode {
             what: format!(
-                "syncs of {} ms, {:?} of the leader and {:?} of followers",
-                scenario.sync_ms, scenario.leader, scenario.followers
+                "{:?} disks, {:?} of the leader and {:?} of followers",
+                scenario.disks, scenario.leader, scenario.followers
             ),
             from_ms,
             until_ms,
-            sync_ms: scenario.sync_ms,
+            sync_ms,
             keeps_leader: scenario.leader.is_none(),
         });
 
         let mut faults = Vec::new();
-        if scenario.sync_ms > 0 {
-            let sync_ms = scenario.sync_ms;
-            faults.push((start_ms, Target::All, Fault::SlowSync { sync_ms }));
+        let slow = |sync_ms| Fault::SlowSync { sync_ms };
+        match scenario.disks {
+            Disks::Usual => {}
+            Disks::AllSlow(ms) => faults.push((start_ms..until_ms, Target::All, slow(ms))),
+            Disks::OneSlow(ms) => {
+                let target = Target::Follower(first_follower);
+                faults.push((start_ms..until_ms, target, slow(ms)));
+            }
+            Disks::SlowOnce => faults.push((start_ms..fail_ms, Target::All, slow(SLOW_ONCE_MS))),
         }
         // Followers come first, because they are found by the leader, which its own fault may end.
         for (number, fault) in (first_follower..).zip(scenario.followers) {
-            faults.push((from_ms, Target::Follower(number), fault));
+            faults.push((fail_ms..until_ms, Target::Follower(number), fault));
         }
-        faults.extend(scenario.leader.map(|one| (from_ms, Target::Leader, one)));
+        if let Some(fault) = scenario.leader {
+            faults.push((fail_ms..until_ms, Target::Leader, fault));
+        }
         let plan = self.written.get_or_insert_default();
-        for (at_ms, target, fault) in faults {
+        for (during, target, fault) in faults {
             plan.push(Planned {
                 number: plan.len(),
-                at_ms,
-                for_ms: until_ms - at_ms,
+                at_ms: during.start,
+                for_ms: during.end - during.start,
                 target,
                 fault,
             });
         }
         // The next episode may need the nodes that were faulty, so they get a moment to finish a sync and to catch up.
-        self.seconds = (until_ms + 2 * scenario.sync_ms).div_ceil(1_000) + 4;
+        self.seconds = (until_ms + 2 * sync_ms).div_ceil(1_000) + 4;
     }
 }

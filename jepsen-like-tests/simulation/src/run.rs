@@ -248,9 +248,6 @@ impl World {
             let elections = seen.elections.len();
             tracing::info!(waited_ms, elections, "{}", seen.what);
             self.universe.count("episodes", 1);
-            let is_slow = episode.sync_ms == 0 && waited_ms > 5_000;
-            self.universe
-                .count("episodes above 5 s with ordinary disks", is_slow.into());
             self.recorder.add_event(Event::Lasting(seen));
         }
     }

@@ -1,4 +1,5 @@
-//! I16: while a majority of the voters is sound and fully connected, a kill switch succeeds in time, and the leader stays.
+//! I16: while a majority of the voters is sound and fully connected, a kill switch reaches every streaming client in time,
+//! and the leader stays.
 //!
 //! This judges the time during a fault. [`liveness`](super::liveness) judges the time after it.
 
@@ -8,16 +9,16 @@ use crate::history::{Event, LastingFault};
 const MILLISECOND: u64 = 1_000_000;
 
 /// The bound with fast disks, in milliseconds.
-const BOUND_MS: u64 = 10_000;
+const BOUND_MS: u64 = 5_000;
 
-/// The syncs that the bound allows for. The voters wait for six of their own writes, each of about three syncs.
-/// An election and the kill switch's own write then take about twelve. A first election that is lost adds about ten.
-const SYNCS_MAX: u64 = 40;
+/// The syncs that the bound allows for. An election and the kill switch's own write take about six. The voters may first
+/// wait for a vote of their own, and an election can be lost.
+const SYNCS_MAX: u64 = 20;
 
 /// How the guarantee can be broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// A kill switch was not acknowledged within the bound.
+    /// A kill switch was not acknowledged and delivered within the bound.
     Late,
     /// A leader was elected after the cluster had had its time to settle.
     LeaderChanged,
@@ -29,12 +30,12 @@ pub fn bound_ms(sync_ms: u64) -> u64 {
 }
 
 /// The kill switch that waited longest during a fault: when it was sent, and for how long it waited until it was
-/// acknowledged or the fault ended.
+/// delivered or the fault ended.
 pub fn longest_wait(fault: &LastingFault) -> Option<(u64, u64)> {
     let waits = fault.kill_switches.iter().map(|one| {
         // Waiting before the fault belongs to the previous one, and an answer after it may be due to the healing.
         let from = one.sent.max(fault.from);
-        let until = one.acknowledged.unwrap_or(u64::MAX).min(fault.until);
+        let until = one.delivered.unwrap_or(u64::MAX).min(fault.until);
         (from, until.saturating_sub(from))
     });
     waits.max_by_key(|(_, waited)| *waited)
@@ -104,7 +105,7 @@ fn is_covered(fault: &LastingFault) -> bool {
     let has_success = fault
         .kill_switches
         .iter()
-        .any(|one| one.sent >= fault.from && one.acknowledged.is_some_and(|at| at <= fault.until));
+        .any(|one| one.sent >= fault.from && one.delivered.is_some_and(|at| at <= fault.until));
     has_success && lasted > bound_ms(fault.sync_ms) * MILLISECOND
 }
 
@@ -120,6 +121,7 @@ mod tests {
         let switches = switches.iter().map(|(sent, acknowledged)| KillSwitchSent {
             sent: sent * S,
             acknowledged: acknowledged.map(|at| at * S),
+            delivered: acknowledged.map(|at| at * S),
         });
         LastingFault {
             what: "a test".into(),
@@ -141,19 +143,26 @@ mod tests {
 
     #[test]
     fn a_kill_switch_within_the_bound_is_valid() {
-        assert!(verdict(fault(&[(11, Some(21)), (65, None)], &[14])).is_valid());
+        assert!(verdict(fault(&[(11, Some(16)), (65, None)], &[14])).is_valid());
     }
 
     #[test]
     fn a_late_or_missing_acknowledgement_is_invalid() {
-        for acknowledged in [Some(22), Some(71), None] {
+        for acknowledged in [Some(17), Some(71), None] {
             assert!(breaks(fault(&[(11, acknowledged)], &[]), Rule::Late));
         }
     }
 
     #[test]
+    fn an_acknowledgement_without_delivery_is_invalid() {
+        let mut fault = fault(&[(11, Some(12))], &[]);
+        fault.kill_switches[0].delivered = None;
+        assert!(breaks(fault, Rule::Late));
+    }
+
+    #[test]
     fn the_bound_grows_with_the_time_of_a_sync() {
-        let mut slow = fault(&[(11, Some(40))], &[]);
+        let mut slow = fault(&[(11, Some(30))], &[]);
         slow.sync_ms = 1_000;
         assert!(verdict(slow).is_valid());
     }
@@ -168,7 +177,7 @@ mod tests {
     #[test]
     fn a_short_or_untried_fault_is_unknown() {
         let mut short = fault(&[(11, Some(12))], &[]);
-        short.until = 15 * S;
+        short.until = 14 * S;
         assert!(verdict(short).is_unknown());
         assert!(verdict(fault(&[], &[])).is_unknown());
     }

@@ -1,5 +1,6 @@
 //! Runs real nodes and controls their processes, disks and network.
 
+pub(crate) mod balancer;
 pub mod binary;
 pub mod cluster;
 pub(crate) mod failure;

@@ -15,17 +15,19 @@ pub struct LastingFault {
     pub until: u64,
     /// The delay that was added to each sync of the sound voters, in milliseconds.
     pub sync_ms: u64,
-    /// The kill switches that were sent to all URLs, one after another.
+    /// The kill switches that were sent, one after another.
     pub kill_switches: Vec<KillSwitchSent>,
     /// When a leader of a later term was first seen, for each such term.
     pub elections: Vec<u64>,
 }
 
 /// One kill switch, with all its attempts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KillSwitchSent {
     /// When it was first sent.
     pub sent: u64,
     /// When it was acknowledged, if it was.
     pub acknowledged: Option<u64>,
+    /// When, after that, every streaming client had it.
+    pub delivered: Option<u64>,
 }

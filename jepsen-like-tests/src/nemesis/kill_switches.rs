@@ -1,77 +1,56 @@
-//! What an operator does during a lasting fault: kill switches to all URLs, through the real admin client.
+//! What an operator does during a lasting fault.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use pennon_client::TcpConnector;
 use pennon_client::admin::{Admin, Change, Resource};
 use serde_json::json;
-use tokio::task::JoinSet;
-use tokio::time::sleep;
 
 use super::fleet::Fleet;
 use crate::failure::{Failure, Result};
 use crate::history::KillSwitchSent;
-
-/// No workload uses this environment.
-const ENVIRONMENT: &str = "lasting";
-/// Flags are disabled in turn, so that each has time to be enabled again.
-const FLAGS: usize = 8;
-/// Between two kill switches, and before one that failed is sent again.
-const PAUSE: Duration = Duration::from_millis(250);
+use crate::workloads::kill_switches::{Applications, ENVIRONMENT, Record, Responder};
 
 /// Sends requests to all nodes, through the proxies of a client.
-pub(super) struct Operator<'a> {
-    fleet: &'a Fleet,
-    urls: Vec<String>,
+pub(super) struct Operator {
+    responder: Responder,
+    applications: Applications,
 }
 
-impl<'a> Operator<'a> {
-    /// Lists the node `first` first, and creates the flags as enabled.
-    pub(super) async fn new(fleet: &'a Fleet, first: usize) -> Result<Operator<'a>> {
-        let mut urls = Vec::from_iter(fleet.ways(0).iter().map(|way| format!("http://{way}")));
-        urls.rotate_left(first);
-        let operator = Operator { fleet, urls };
-        let config = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
-        let mut changes = vec![Change::put(Resource::environment(ENVIRONMENT), json!({}))];
-        for number in 0..FLAGS {
-            changes.push(Change::put(Resource::flag(flag(number)), config.clone()));
-        }
-        let admin = operator.admin()?;
-        admin.changes(&changes).await.map_err(Failure::new)?;
-        for number in 0..FLAGS {
-            let enabled = admin.enable(ENVIRONMENT, &flag(number)).await;
-            enabled.map_err(Failure::new)?;
-        }
-        Ok(operator)
+impl Operator {
+    /// Lists the node `first` first, creates the flags as enabled, and connects the clients.
+    pub(super) async fn new(fleet: &Fleet, first: usize) -> Result<Operator> {
+        let mut addresses = Vec::from_iter(fleet.ways(0).iter().map(ToString::to_string));
+        addresses.rotate_left(first);
+        let recorder = fleet.recorder().clone();
+        let responder = Responder {
+            addresses,
+            connector: Arc::new(TcpConnector),
+            token: fleet.layout().token.as_deref().map(str::to_owned),
+            // Each operator of a run needs idempotency keys of its own.
+            seed: recorder.now() << 20,
+            now: Arc::new(move || recorder.now()),
+            record: Record::default(),
+        };
+        let applications = responder.prepare(|builder| builder).await?;
+        Ok(Operator {
+            responder,
+            applications,
+        })
     }
 
-    /// A client with default settings. Like a new run of the CLI, it does not know which node answered last.
-    pub(super) fn admin(&self) -> Result<Admin> {
-        let token = self.fleet.layout().token.as_deref();
-        Admin::new(&self.urls, token, Arc::new(TcpConnector)).map_err(Failure::new)
+    fn admin(&self) -> Result<Admin> {
+        self.responder.admin(u64::MAX - 1)
     }
 
-    /// Sends one kill switch after another until it is dropped, and adds each to `sent`.
-    pub(super) async fn send_kill_switches(&self, sent: &mut Vec<KillSwitchSent>) -> Result<()> {
-        let recorder = self.fleet.recorder();
-        let mut enabling = JoinSet::new();
-        loop {
-            let number = sent.len();
-            let flag = flag(number % FLAGS);
-            sent.push(KillSwitchSent {
-                sent: recorder.now(),
-                acknowledged: None,
-            });
-            while self.admin()?.disable(ENVIRONMENT, &flag).await.is_err() {
-                sleep(PAUSE).await;
-            }
-            sent[number].acknowledged = Some(recorder.now());
-            // Waiting for this write would leave a time without a kill switch. If it fails, the flag is disabled twice.
-            let admin = self.admin()?;
-            enabling.spawn(async move { admin.enable(ENVIRONMENT, &flag).await });
-            sleep(PAUSE).await;
-        }
+    /// Sends one kill switch after another until it is dropped.
+    pub(super) async fn send_kill_switches(&self) -> Result<()> {
+        self.responder.run(&self.applications).await
+    }
+
+    /// What became of them.
+    pub(super) fn sent(&self) -> Vec<KillSwitchSent> {
+        self.responder.record.all().clone()
     }
 
     /// Writes until the log has grown by this many entries.
@@ -90,8 +69,4 @@ impl<'a> Operator<'a> {
         }
         Ok(())
     }
-}
-
-fn flag(number: usize) -> String {
-    format!("kill-switch-{number}")
 }

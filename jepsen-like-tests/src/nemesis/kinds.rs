@@ -136,29 +136,29 @@ kinds! {
     /// A token that is in use is revoked.
     Revoke: "revoke", Access, 10..=100;
     /// Nobody can call the leader, but its own connections work.
-    UnreachableLeader: "unreachable-leader", Lasting, 20_000..=20_000;
+    UnreachableLeader: "unreachable-leader", Lasting, 15_000..=15_000;
     /// The same for a follower.
-    UnreachableFollower: "unreachable-follower", Lasting, 20_000..=20_000;
+    UnreachableFollower: "unreachable-follower", Lasting, 15_000..=15_000;
     /// The leader's links to its peers lose large packets, beside a large write.
-    MtuLeader: "mtu-leader", Lasting, 20_000..=20_000;
+    MtuLeader: "mtu-leader", Lasting, 15_000..=15_000;
     /// The same for a follower.
-    MtuFollower: "mtu-follower", Lasting, 20_000..=20_000;
+    MtuFollower: "mtu-follower", Lasting, 15_000..=15_000;
     /// Each sync of the leader takes two seconds.
-    SlowSyncsLeader: "slow-syncs-leader", Lasting, 20_000..=20_000;
+    SlowSyncsLeader: "slow-syncs-leader", Lasting, 15_000..=15_000;
     /// The same for a follower.
-    SlowSyncsFollower: "slow-syncs-follower", Lasting, 20_000..=20_000;
+    SlowSyncsFollower: "slow-syncs-follower", Lasting, 15_000..=15_000;
     /// Each sync of every node takes 400 ms, and the leadership is transferred.
-    SlowSyncsAll: "slow-syncs-all", Lasting, 28_000..=28_000;
+    SlowSyncsAll: "slow-syncs-all", Lasting, 23_000..=23_000;
     /// Every change of the leader's files hangs. The time counts from when its history queue must be full.
-    FrozenLeader: "frozen-leader", Lasting, 20_000..=20_000;
+    FrozenLeader: "frozen-leader", Lasting, 15_000..=15_000;
     /// The same for a follower.
-    FrozenFollower: "frozen-follower", Lasting, 20_000..=20_000;
+    FrozenFollower: "frozen-follower", Lasting, 15_000..=15_000;
     /// The leader's client port accepts connections and never answers.
-    SilentLeader: "silent-leader", Lasting, 20_000..=20_000;
+    SilentLeader: "silent-leader", Lasting, 15_000..=15_000;
     /// The same for a follower.
-    SilentFollower: "silent-follower", Lasting, 20_000..=20_000;
+    SilentFollower: "silent-follower", Lasting, 15_000..=15_000;
     /// Nobody reads the standard error of any node, and the leader is killed.
-    UnreadLogs: "unread-logs", Lasting, 20_000..=20_000;
+    UnreadLogs: "unread-logs", Lasting, 15_000..=15_000;
 }
 
 /// Kinds that are chosen together.

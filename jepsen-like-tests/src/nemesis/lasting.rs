@@ -78,10 +78,11 @@ pub(super) async fn perform(act: &mut Act) -> Result<()> {
     let lasts = act.planned.lasts;
     let observed = tokio::select! {
         () = last(fleet, &operator, defect, at, lasts) => Ok(()),
-        failed = operator.send_kill_switches(&mut fault.kill_switches) => failed,
+        failed = operator.send_kill_switches() => failed,
         failed = elections => failed,
     };
     fault.until = fleet.recorder().now();
+    fault.kill_switches = operator.sent();
     let count = interventions(fleet)? - before;
     heal(fleet, defect, at)?;
     observed?;
@@ -138,7 +139,7 @@ fn heal(fleet: &Fleet, defect: Defect, at: usize) -> Result<()> {
 /// Waits until the fault has lasted, and meanwhile makes the requests without which it would be harmless.
 ///
 /// The fault may make those requests fail. That is no failure of the harness, and the kill switches show the effect.
-async fn last(fleet: &Fleet, operator: &Operator<'_>, defect: Defect, at: usize, time: Duration) {
+async fn last(fleet: &Fleet, operator: &Operator, defect: Defect, at: usize, time: Duration) {
     if defect == Defect::Frozen {
         let _ = operator.write_entries(FROZEN_ENTRIES).await;
     }

@@ -5,6 +5,7 @@ pub mod backups;
 pub mod evaluations;
 pub mod exposures;
 pub mod hostile;
+pub mod kill_switches;
 pub mod ofrep;
 pub mod pairs;
 pub mod programs;
