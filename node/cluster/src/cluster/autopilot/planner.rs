@@ -115,20 +115,17 @@ impl Planner {
                 MemberChange::Demote,
                 "more voters than the target",
             )
+        } else if dead.is_some() && (is_even || !spares.is_empty()) {
+            // Before any promotion: if a spare's idle disk turns out to hang, the sound voters are still a majority.
+            action(dead, MemberChange::Demote, "the voter is gone")
         } else if count < goal.voters && spares.len() >= if is_even { 1 } else { 2 } {
             action(
                 spares.first().copied(),
                 MemberChange::Promote,
                 "fewer voters than the target",
             )
-        } else if is_even {
-            action(dead, MemberChange::Demote, "the voter is gone")
         } else {
-            action(
-                dead.and(spares.first().copied()),
-                MemberChange::Promote,
-                "a voter is gone",
-            )
+            None
         }
     }
 }
@@ -214,8 +211,8 @@ mod tests {
             ("VVS", 3, 5, "Promote 2"),
             ("VVv", 3, 99, ""),
             ("VVvS", 3, 29, ""),
-            ("VVvS", 3, 99, "Promote 3, Demote 2, Remove 2"),
-            ("VVvS", 5, 99, "Promote 3, Demote 2, Remove 2"),
+            ("VVvS", 3, 99, "Demote 2, Remove 2, Promote 3"),
+            ("VVvS", 5, 99, "Demote 2, Remove 2, Promote 3"),
             ("VVVl", 3, 29, ""),
             ("VVVl", 3, 30, "Remove 3"),
         ] {
