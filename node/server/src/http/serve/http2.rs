@@ -1,9 +1,9 @@
 //! HTTP/2 under the limits of HTTP/1.1. Each concurrent request takes the place of a connection. A connection ends when it is
-//! idle, or when one of its responses is not read.
+//! idle. A response that is not read ends alone, because a proxy shares one connection among its clients.
 
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use http::{HeaderValue, Request, Response};
 use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioIo;
 use pennon_cluster::net::places::IdleMark;
 use pennon_cluster::net::{BoxedIo, Stalling};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -51,13 +51,14 @@ where
     let own_turn = Arc::new(Semaphore::new(1));
     let watched = activity.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let unread_since = watched
+        let reading = watched
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .begin();
         let respond = respond.clone();
         let taken = take_place(place.clone(), own_turn.clone());
         async move {
+            let _ = reading.end.set(END_OF_STREAM.get());
             let (place, turn) = taken.await?;
             copy_authority(&mut request);
             let responding = respond(request, place.clone());
@@ -65,14 +66,14 @@ where
             Ok::<_, io::Error>(response.map(|body| Watched {
                 body,
                 rest: Bytes::new(),
-                unread_since,
+                reading,
                 _place: place,
                 _turn: turn,
             }))
         }
     });
     let mut connection = pin!(
-        hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+        hyper::server::conn::http2::Builder::new(StreamTasks)
             .max_concurrent_streams(requests_max)
             .max_header_list_size(HEAD_LEN_MAX)
             .serve_connection(TokioIo::new(io), service)
@@ -85,7 +86,7 @@ where
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
         let mut activity = activity.lock().unwrap_or_else(PoisonError::into_inner);
-        let idle = activity.idle_time()?;
+        let idle = activity.idle_time();
         if idle >= CHECK_INTERVAL {
             activity.idle_mark.get_or_insert_with(|| own.mark_idle());
         }
@@ -120,12 +121,43 @@ fn copy_authority(request: &mut Request<Incoming>) {
     }
 }
 
-/// When a piece of a response was handed over, until the next one is asked for.
-type UnreadSince = Mutex<Option<Instant>>;
+tokio::task_local! {
+    /// Ends the task of the current stream.
+    static END_OF_STREAM: CancellationToken;
+}
+
+/// hyper runs each stream as a task of this executor, and resets the stream when that task is dropped.
+#[derive(Clone)]
+struct StreamTasks;
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamTasks {
+    fn execute(&self, stream: F) {
+        let end = CancellationToken::new();
+        let stream = END_OF_STREAM.scope(end.clone(), stream);
+        tokio::spawn(end.run_until_cancelled_owned(stream));
+    }
+}
+
+/// Whether one response is being read.
+#[derive(Default)]
+struct Reading {
+    /// When a piece was handed over, until the next one is asked for.
+    unread_since: Mutex<Option<Instant>>,
+    /// Set when the task of its stream starts.
+    end: OnceLock<CancellationToken>,
+}
+
+impl Reading {
+    fn unread_since(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
+        self.unread_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// The requests of one connection.
 struct Activity {
-    open: Vec<Weak<UnreadSince>>,
+    open: Vec<Weak<Reading>>,
     busy_at: Instant,
     /// Short until the first request.
     idle_max: Duration,
@@ -134,7 +166,7 @@ struct Activity {
 
 impl Activity {
     /// The request is open for as long as the result is kept.
-    fn begin(&mut self) -> Arc<UnreadSince> {
+    fn begin(&mut self) -> Arc<Reading> {
         let request = Arc::default();
         self.open.push(Arc::downgrade(&request));
         self.idle_max = IDLE_MAX;
@@ -143,20 +175,19 @@ impl Activity {
         request
     }
 
-    /// For how long no request was open. Fails if a response has stalled.
-    fn idle_time(&mut self) -> io::Result<Duration> {
+    /// For how long no request was open. Ends the responses that have stalled.
+    fn idle_time(&mut self) -> Duration {
         self.open.retain(|one| one.strong_count() > 0);
-        for request in self.open.iter().filter_map(Weak::upgrade) {
-            let since = *request.lock().unwrap_or_else(PoisonError::into_inner);
-            if since.is_some_and(|since| since.elapsed() > STALL_MAX) {
-                return Err(io::Error::new(
-                    io::ErrorKind::TimedOut,
-                    "the remote end stopped reading",
-                ));
+        for reading in self.open.iter().filter_map(Weak::upgrade) {
+            let since = *reading.unread_since();
+            if since.is_some_and(|since| since.elapsed() > STALL_MAX)
+                && let Some(end) = reading.end.get()
+            {
+                end.cancel();
             }
             self.busy_at = Instant::now();
         }
-        Ok(self.busy_at.elapsed())
+        self.busy_at.elapsed()
     }
 }
 
@@ -165,7 +196,7 @@ struct Watched {
     body: Body,
     /// What is left of the body's last frame.
     rest: Bytes,
-    unread_since: Arc<UnreadSince>,
+    reading: Arc<Reading>,
     _place: Arc<Place>,
     _turn: Option<OwnedSemaphorePermit>,
 }
@@ -178,10 +209,7 @@ impl http_body::Body for Watched {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        *self
-            .unread_since
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = None;
+        *self.reading.unread_since() = None;
         if self.rest.is_empty() {
             match ready!(Pin::new(&mut self.body).poll_frame(context)?).map(Frame::into_data) {
                 Some(Ok(data)) => self.rest = data,
@@ -189,10 +217,7 @@ impl http_body::Body for Watched {
                 None => return Poll::Ready(None),
             }
         }
-        *self
-            .unread_since
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.reading.unread_since() = Some(Instant::now());
         let len = self.rest.len().min(PIECE_LEN_MAX);
         Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(len)))))
     }
@@ -241,7 +266,13 @@ mod tests {
             .route("/stream", get(stream))
             .route("/large", get(async || vec![0_u8; 1 << 20]));
         let serve = move |io, place, stop| {
-            serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+            serve_client(
+                Stalling::new(io, STALL_MAX),
+                router.clone(),
+                || 0,
+                place,
+                stop,
+            )
         };
         tokio::spawn(accept(
             listener,
@@ -321,8 +352,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_reader_is_served_and_one_that_stops_is_dropped() {
+    async fn a_slow_reader_is_served_and_one_that_stops_ends_alone() {
         let (client, connection) = connect().await;
+        let mut quiet = fetch(&client, "/stream").await.into_body();
         let mut body = fetch(&client, "/large").await.into_body();
         for _ in 0..40 {
             let len = body.data().await.unwrap().unwrap().len();
@@ -331,6 +363,14 @@ mod tests {
         }
         assert!(!connection.is_finished());
         tokio::time::sleep(STALL_MAX + CHECK_INTERVAL * 2).await;
-        assert!(connection.is_finished());
+        let reset = loop {
+            if let Err(reset) = body.data().await.unwrap() {
+                break reset;
+            }
+        };
+        assert!(reset.is_reset(), "{reset}");
+        assert!(!connection.is_finished());
+        let waited = tokio::time::timeout(CHECK_INTERVAL, quiet.data()).await;
+        assert!(waited.is_err(), "the other stream is still open");
     }
 }
