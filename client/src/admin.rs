@@ -159,8 +159,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Paths of changes that no node knows again: they are not sent twice, or the second would be refused because
 /// the first was done.
 const NOT_REMEMBERED: [&str; 2] = ["/v1/cluster/members/", "/v1/cluster:transfer-leader"];
-/// Attempts per endpoint, over all rounds.
-const ROUNDS_MAX: u32 = 3;
 
 /// Reads and writes flags and other objects through any node. The [module](self) has a complete example.
 ///
@@ -282,11 +280,10 @@ impl Admin {
         I::Item: AsRef<str>,
     {
         let endpoints = Endpoint::parse_all(urls)?;
-        let count = u32::try_from(endpoints.len()).unwrap_or(u32::MAX);
         let limits = Limits {
             timeout: TIMEOUT_DEFAULT,
             connect: CONNECT_TIMEOUT,
-            attempts_max: count.saturating_mul(ROUNDS_MAX),
+            attempts_max: None,
             allows_slow_body: false,
             allows_hedging: true,
             staleness_max: None,
@@ -396,10 +393,10 @@ impl Admin {
     }
 
     /// Sets how many attempts a request gets, on all endpoints together; three per endpoint
-    /// unless set, never less than one.
+    /// unless set, never less than one. Unless it is set, a kill switch that has reached a node is tried until the timeout.
     #[must_use]
     pub fn with_attempts_max(mut self, attempts_max: u32) -> Admin {
-        self.limits.attempts_max = attempts_max.max(1);
+        self.limits.attempts_max = Some(attempts_max.max(1));
         self
     }
 

@@ -24,6 +24,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
+pub(super) use self::race::ROUNDS_MAX;
 use self::race::{Progress, Race};
 use super::HEADER_STALENESS_MS;
 use crate::api::{Operation, ops};
@@ -58,8 +59,8 @@ pub(crate) struct Limits {
     pub(crate) timeout: Duration,
     /// For opening one connection.
     pub(crate) connect: Duration,
-    /// Attempts on all endpoints together.
-    pub(crate) attempts_max: u32,
+    /// Attempts on all endpoints together, if the caller has set that.
+    pub(crate) attempts_max: Option<u32>,
     /// Whether a body may take any time, if none of its pauses exceeds the timeout.
     pub(crate) allows_slow_body: bool,
     /// Whether another endpoint may be tried while an attempt is open, if the request suits that.
@@ -284,7 +285,7 @@ impl Pool {
     pub(crate) async fn choose_endpoint(&self, limits: Limits) -> usize {
         let answered_at = locked(&self.preferred).answered_at;
         let is_recent = answered_at.is_some_and(|at| at.elapsed() < ANSWER_TRUSTED_FOR);
-        if !is_recent && self.len() > 1 && limits.attempts_max > 1 {
+        if !is_recent && self.len() > 1 && limits.attempts_max != Some(1) {
             let check = Outgoing {
                 method: Method::GET,
                 path: ops::CheckReady::SPEC.path.to_owned(),
@@ -293,7 +294,7 @@ impl Pool {
             };
             let limits = Limits {
                 timeout: (limits.timeout / 3).min(CHECK_TIME_MAX),
-                attempts_max: u32::try_from(self.len()).unwrap_or(u32::MAX),
+                attempts_max: u32::try_from(self.len()).ok(),
                 allows_hedging: true,
                 staleness_max: Some(LAG_MAX),
                 ..limits
@@ -321,13 +322,12 @@ impl Pool {
         self.stalest.fetch_max(stalest, Ordering::Relaxed);
     }
 
-    /// The pause after so many attempts: none within a round of the endpoints, and longer after each round.
-    fn pause(&self, tried: u32) -> Duration {
-        let all = u32::try_from(self.endpoints.len()).unwrap_or(u32::MAX);
-        if !tried.is_multiple_of(all) {
+    /// The pause after so many attempts: none within a round, and longer after each round.
+    fn pause(&self, tried: u32, round_len: u32) -> Duration {
+        if !tried.is_multiple_of(round_len) {
             return Duration::ZERO;
         }
-        let rounds = (tried / all - 1).min(16);
+        let rounds = (tried / round_len - 1).min(16);
         let longest = PAUSE_FIRST.saturating_mul(1 << rounds).min(PAUSE_MAX);
         longest.mul_f64(locked(&self.rng).random())
     }
@@ -336,6 +336,7 @@ impl Pool {
     async fn attempt(
         &self,
         n: usize,
+        idle: Option<Connection>,
         outgoing: &Outgoing,
         deadline: Instant,
         limits: Limits,
@@ -351,7 +352,7 @@ impl Pool {
         let until = now + if leaves_time { left / 2 } else { left };
         let late = |what: &str| Error::timed_out(format!("{what} took too long")).at(endpoint);
 
-        let mut connection = match self.take_idle(n) {
+        let mut connection = match idle {
             Some(connection) => connection,
             None => {
                 let open = Connection::open(&*self.connector, endpoint);
@@ -380,7 +381,10 @@ impl Pool {
         };
         let body = http1::read_body_by(body, ANSWER_LEN_MAX, next_piece_by).await;
         let body = body.map_err(|e| NoAnswer::Lost(e.at(endpoint)))?;
-        self.put_back(n, connection);
+        // Behind a load balancer, a new connection may lead to a node that can serve.
+        if head.status != StatusCode::SERVICE_UNAVAILABLE {
+            self.put_back(n, connection);
+        }
         Ok(RawAnswer {
             status: head.status,
             headers: head.headers,

@@ -42,7 +42,7 @@ impl Admin {
         path: &str,
         take: &mut (dyn FnMut(&[u8]) -> io::Result<()> + Send),
     ) -> Result<Answer, Error> {
-        if self.limits.attempts_max == u32::MAX {
+        if self.limits.attempts_max == Some(u32::MAX) {
             // A download tries each node once, so this request does the waiting.
             self.call(crate::api::ops::CheckReady::new()).await?;
         }

@@ -109,7 +109,8 @@ impl Admin {
                 endpoint = (endpoint + 1) % self.pool.len();
             }
             let next = Instant::now().max(began + INTERVAL_MIN);
-            if next >= deadline || refusals >= self.limits.attempts_max {
+            let by_default = super::attempts::ROUNDS_MAX * self.pool.len() as u32;
+            if next >= deadline || refusals >= self.limits.attempts_max.unwrap_or(by_default) {
                 let reason = failure.map_or("no node responded".into(), |error| error.to_string());
                 return last_receipt.unwrap_or_else(|| unconfirmed(&reason));
             }

@@ -36,6 +36,7 @@ pub mod ops;
 mod outlines;
 mod preview;
 mod problems;
+mod reason;
 mod releases;
 mod requests;
 #[cfg(feature = "schema")]
@@ -47,6 +48,6 @@ mod values;
 pub use self::{
     alerts::*, cluster::*, delivery::*, descriptions::*, edits::*, evaluation::*, events::*,
     experiments::*, exposures::*, findings::*, history::*, import::*, live::*, movers::*,
-    objects::*, operation::*, outlines::*, preview::*, problems::*, releases::*, requests::*,
-    sync::*, usage::*, values::*,
+    objects::*, operation::*, outlines::*, preview::*, problems::*, reason::*, releases::*,
+    requests::*, sync::*, usage::*, values::*,
 };

@@ -99,7 +99,9 @@ pub trait WriteOperation: Operation {
     /// Sets the reason that the history records.
     #[must_use]
     fn reason<'a>(mut self, reason: impl Into<Option<&'a str>>) -> Self {
-        self.as_mut().set("reason", reason.into());
+        // The node cleans it too, but a very long one would not fit into the URL.
+        let reason = reason.into().and_then(super::clean_reason);
+        self.as_mut().set("reason", reason.as_deref());
         self
     }
 

@@ -12,7 +12,7 @@ use pennon_events::exposures::HELD_DEFAULT;
 use pennon_raft_store::raft::RaftOptions;
 
 use super::control::Control;
-use super::episodes::{Disks, Scenario};
+use super::episodes::{Disks, Scenario, TRICKLE};
 use super::network::{Filter, Ports};
 use super::swarm::{Fault, Parameters, Planned, Shape, Target};
 
@@ -28,14 +28,18 @@ impl Control {
             Control::LocalReads | Control::NewerOnly => one_lags_and_all_roam(),
             Control::FreshOnReceipt => one_is_cut_off(),
             Control::UselessLeader => leader_fails(
- Disks::Usual,
+                Disks::Usual,
                 [
                     Fault::Filter(Filter::Inbound(Ports::All)),
                     Fault::FrozenVolume,
                 ],
             ),
             // With syncs of two seconds, one of the hasty elections can succeed by chance within the bound.
-            Control::HastyElections => leader_fails(Disks::AllSlow(3_000), [Fault::Filter(Filter::Outbound)]),
+            Control::HastyElections => {
+                leader_fails(Disks::AllSlow(3_000), [Fault::Filter(Filter::Outbound)])
+            }
+            Control::KeepsClients => leader_fails(Disks::Usual, [Fault::Partition(Shape::Apart)]),
+            Control::TrickleExcuses => leader_fails(Disks::Usual, [TRICKLE]),
             Control::Pending(_) => Parameters {
                 seconds: 25,
                 pause: Duration::from_millis(400),

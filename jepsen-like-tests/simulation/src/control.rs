@@ -22,13 +22,17 @@ pub enum Control {
     UselessLeader,
     /// Candidates do not wait for slow disks (I16).
     HastyElections,
+    /// A node that lags keeps its clients (I16).
+    KeepsClients,
+    /// Bytes that arrive excuse the leader, although a kill switch waits (I16).
+    TrickleExcuses,
     /// The leader mishandles pending changes (I13).
     Pending(Planted),
 }
 
 impl Control {
     /// All of them.
-    pub const ALL: [Control; 14] = [
+    pub const ALL: [Control; 16] = [
         Control::Fsync,
         Control::LocalReads,
         Control::RequestWindow,
@@ -36,6 +40,8 @@ impl Control {
         Control::FreshOnReceipt,
         Control::UselessLeader,
         Control::HastyElections,
+        Control::KeepsClients,
+        Control::TrickleExcuses,
         Control::Pending(Planted::RepeatsSteps),
         Control::Pending(Planted::SkipsApproval),
         Control::Pending(Planted::IgnoresCancel),
@@ -53,6 +59,8 @@ impl Control {
             Control::RequestWindow => Broken::RequestWindow.as_str(),
             Control::UselessLeader => Broken::UselessLeader.as_str(),
             Control::HastyElections => Broken::HastyElections.as_str(),
+            Control::KeepsClients => Broken::KeepsClients.as_str(),
+            Control::TrickleExcuses => Broken::TrickleExcuses.as_str(),
             Control::NewerOnly => "newer-only",
             Control::FreshOnReceipt => "fresh-on-receipt",
             Control::Pending(Planted::RepeatsSteps) => "repeats-steps",
@@ -87,6 +95,8 @@ impl Control {
             Control::RequestWindow => Some(Broken::RequestWindow),
             Control::UselessLeader => Some(Broken::UselessLeader),
             Control::HastyElections => Some(Broken::HastyElections),
+            Control::KeepsClients => Some(Broken::KeepsClients),
+            Control::TrickleExcuses => Some(Broken::TrickleExcuses),
             Control::Fsync | Control::NewerOnly | Control::FreshOnReceipt | Control::Pending(_) => {
                 None
             }
@@ -113,6 +123,8 @@ impl Control {
             | Control::RequestWindow
             | Control::UselessLeader
             | Control::HastyElections
+            | Control::KeepsClients
+            | Control::TrickleExcuses
             | Control::Pending(_) => None,
         }
     }

@@ -72,9 +72,8 @@ impl KillSwitches {
         let from = episode.from_ms * NANOSECONDS_PER_MS;
         let until = episode.until_ms * NANOSECONDS_PER_MS;
         let sent = self.record.all();
-        let overlaps = |one: &&KillSwitchSent| {
-            one.sent < until && one.delivered.is_none_or(|at| at >= from)
-        };
+        let overlaps =
+            |one: &&KillSwitchSent| one.sent < until && one.delivered.is_none_or(|at| at >= from);
         let elections = elections_ms.iter().map(|ms| ms * NANOSECONDS_PER_MS);
         LastingFault {
             what: episode.what.as_str().into(),

@@ -86,6 +86,16 @@ fn candidates_that_do_not_wait_for_slow_disks_elect_nobody() {
 }
 
 #[test]
+fn clients_that_stay_at_a_node_that_lags_miss_the_kill_switch() {
+    sees("kill-switch", "Late", "keeps-clients"); // I16
+}
+
+#[test]
+fn a_write_that_trickles_blocks_the_kill_switch() {
+    sees("kill-switch", "Late", "trickle-excuses"); // I16
+}
+
+#[test]
 fn each_planted_bug_in_pending_changes_is_seen() {
     sees("releases", "Repeated", "repeats-steps"); // I13
     for (rules, control) in [

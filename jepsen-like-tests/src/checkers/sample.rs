@@ -476,7 +476,7 @@ pub(crate) fn run(seed: u64) -> History {
         kill_switches: vec![KillSwitchSent {
             sent: 1_000 * MS,
             acknowledged: Some(1_200 * MS),
- delivered: Some(1_200 * MS),
+            delivered: Some(1_200 * MS),
         }],
         ..LastingFault::default()
     }));

@@ -160,7 +160,7 @@ mod tests {
                 kill_switches: vec![KillSwitchSent {
                     sent: 12 * SECOND,
                     acknowledged: acknowledged.map(|tenth: u64| tenth * TENTH),
- delivered: acknowledged.map(|tenth: u64| tenth * TENTH),
+                    delivered: acknowledged.map(|tenth: u64| tenth * TENTH),
                 }],
                 ..LastingFault::default()
             };

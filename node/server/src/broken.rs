@@ -22,15 +22,21 @@ pub enum Broken {
     UselessLeader,
     /// Campaigns ignore the speed of the disk (I16).
     HastyElections,
+    /// A node that lags keeps its clients (I16).
+    KeepsClients,
+    /// Bytes that arrive excuse the leader, although a kill switch waits (I16).
+    TrickleExcuses,
 }
 
 impl Broken {
     /// All of it.
-    pub const ALL: [Broken; 4] = [
+    pub const ALL: [Broken; 6] = [
         Broken::LocalReads,
         Broken::RequestWindow,
         Broken::UselessLeader,
         Broken::HastyElections,
+        Broken::KeepsClients,
+        Broken::TrickleExcuses,
     ];
 
     /// The word for it.
@@ -40,6 +46,8 @@ impl Broken {
             Broken::RequestWindow => "request-window",
             Broken::UselessLeader => "useless-leader",
             Broken::HastyElections => "hasty-elections",
+            Broken::KeepsClients => "keeps-clients",
+            Broken::TrickleExcuses => "trickle-excuses",
         }
     }
 

@@ -150,6 +150,7 @@ fn pieces_stalls_and_successions_are_frozen() {
     let stalls = Stalls {
         uncommitted_ms: 3,
         refused: Some((4, "why".into())),
+        kill_switch_ms: 0,
     };
     frozen("stalls-reply", &stalls);
     let caller = Some(Succession {

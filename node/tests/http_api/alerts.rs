@@ -109,6 +109,47 @@ async fn the_on_call_role_suffices_and_unusable_alerts_do_not_block_the_others()
     node.shutdown().await;
 }
 
+#[tokio::test]
+async fn the_on_call_token_can_send_a_group_of_40_000_pods() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let admin = admin(&api).await;
+    let roles = json!({"limited_roles": {"prod": ["on-call"]}});
+    let on_call = issue(&admin, NewToken::writer(["prod"]), roles).await;
+    let alerts = (0..40_000).map(|pod| {
+        let mut alert = alert("firing", "Errors", "a", 1);
+        for label in 0..10 {
+            alert["labels"][format!("label_{label}")] = format!("{pod:040}").into();
+        }
+        alert
+    });
+    let body = json!({"alerts": Vec::from_iter(alerts)});
+    on_call.send("POST", ALERTS, &[], Some(body)).await.ok();
+    let policy = admin.get(&format!("{PROD}/policies/a")).await.json;
+    assert_eq!(policy["value"]["enabled"], false);
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn any_reason_of_a_kill_switch_is_cleaned_and_none_is_refused() {
+    let (node, api) = furnished().await;
+    let long = "é".repeat(600);
+    for (given, stored) in [
+        ("", Value::Null),
+        ("%0A", Value::Null),
+        ("INC-42%0D%0Aerrors%09rose", "INC-42 errors rose".into()),
+        ("100%+%FF", "100% \u{fffd}".into()),
+        (&"%C3%A9".repeat(600), long[..1_000].into()),
+    ] {
+        let path = format!("{PROD}/flags/a:disable?reason={given}");
+        api.post(&path, json!({})).await.ok();
+        let record = api.get(&format!("{PROD}/kill-switches/a")).await.ok().json;
+        assert_eq!(record["value"]["reason"], stored, "{given}");
+        enable(&api).await;
+    }
+    node.shutdown().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_query_error_in_grafana_disables_nothing() {
     let (node, api) = furnished().await;

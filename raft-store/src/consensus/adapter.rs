@@ -1,4 +1,4 @@
-//! openraft's log traits over our [`LogStore`]. Translation only: no decision is made here.
+//! openraft's log traits over our [`LogStore`]. It decides only which calls wait for the disk.
 
 use std::fmt::Debug;
 use std::io;
@@ -54,13 +54,18 @@ impl LogAdapter {
         self.settled.subscribe()
     }
 
-    /// The callback for a write that starts now. It reports the write's duration before anybody hears of its end.
-    fn timed(&self, done: impl FnOnce(io::Result<()>) + Send + 'static) -> Done {
-        let (campaigns, began) = (self.campaigns.clone(), Instant::now());
-        Box::new(move |result| {
-            campaigns.on_written(began);
-            done(result);
-        })
+    /// Marks the vote as committed again after a restart, if the log shows that its candidate has led.
+    ///
+    /// An entry is stored only after a vote for its leader. A node's vote for itself stays as it is: it leads again only
+    /// after a new election, and in a recovered directory that vote has the term of the snapshot.
+    pub(crate) fn recall_leader(&self, node: u64) {
+        let state = self.store.state();
+        if let (Some(vote), Some(last)) = (state.vote, state.last)
+            && vote.term == last.term
+            && vote.voted_for != Some(node)
+        {
+            self.store.set_vote_committed(true);
+        }
     }
 
     /// Runs one log operation and waits until it is durable.
@@ -68,7 +73,7 @@ impl LogAdapter {
         let (tx, rx) = oneshot::channel();
         start(
             self.store.as_ref(),
-            self.timed(move |result| {
+            Box::new(move |result| {
                 let _ = tx.send(result);
             }),
         );
@@ -164,9 +169,18 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             voted_for: Some(vote.leader_id.voted_for),
             committed: vote.committed,
         };
-        self.campaigns.on_vote(self.store.state().vote, vote);
+        let stored = self.store.state().vote;
+        self.campaigns.on_vote(stored, vote);
+        // Raft needs the term and the candidate, and the call that stored them has waited for both slots. (I9)
+        if stored.is_some_and(|old| (old.term, old.voted_for) == (vote.term, vote.voted_for)) {
+            self.store.set_vote_committed(vote.committed);
+            return Ok(());
+        }
+        let began = Instant::now();
         self.durable(|store, done| store.save_vote(vote, done))
-            .await
+            .await?;
+        self.campaigns.on_vote_stored(vote.term, began);
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> Result<(), io::Error> {
@@ -205,10 +219,14 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             self.blocking.run(move || store.wait_for_queue()).await?;
         }
         // I9: openraft counts this node towards the quorum only after the callback says Ok.
-        self.store.append(
-            entries.map_err(io::Error::other)?,
-            self.timed(move |result| callback.io_completed(result)),
-        );
+        let entries = entries.map_err(io::Error::other)?;
+        let term = entries.last().map_or(0, |entry| entry.id.term);
+        let campaigns = self.campaigns.clone();
+        let done = move |result| {
+            campaigns.on_entry_stored(term);
+            callback.io_completed(result);
+        };
+        self.store.append(entries, Box::new(done));
         Ok(())
     }
 
@@ -245,7 +263,7 @@ mod tests {
     use crate::consensus::state_machine::StateMachine;
     use crate::history::{HistoryOptions, MemoryHistory};
     use crate::model::command::ClusterId;
-    use crate::storage::disk::{Disk, MemoryDisk, RealDisk};
+    use crate::storage::disk::{Disk, Fault, FaultAt, MemoryDisk, RealDisk};
     use crate::storage::log::{Flushing, LogId, LogIdentity, LogOptions, SegmentLog};
     use crate::storage::snapshot_file::SnapshotStore;
 
@@ -308,6 +326,88 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_purge_past_the_end_of_the_log_awaits_its_sync() {
         assert_eq!(time_of_purge(3).await.as_secs(), 2);
+    }
+
+    fn reopen(disk: MemoryDisk) -> LogAdapter {
+        build(Arc::new(disk), Flushing::Inline).0
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn learning_that_the_candidate_has_won_needs_no_sync() {
+        let disk = MemoryDisk::new();
+        let mut log = reopen(disk.clone());
+        log.save_vote(&RaftVote::new(3, 2)).await.unwrap();
+        disk.set_sync_time(std::time::Duration::from_secs(2));
+        let began = Instant::now();
+        log.save_vote(&RaftVote::new_committed(3, 2)).await.unwrap();
+        assert!(began.elapsed().is_zero());
+        assert!(log.store.state().vote.unwrap().committed);
+    }
+
+    #[tokio::test]
+    async fn a_restart_recalls_the_leader_only_from_an_entry_of_its_term() {
+        for (entry_term, candidate, expected) in [(3, 2, true), (2, 2, false), (3, 0, false)] {
+            let disk = MemoryDisk::new();
+            let mut log = reopen(disk.clone());
+            log.save_vote(&RaftVote::new(3, candidate)).await.unwrap();
+            let entry = LogEntry {
+                id: LogId {
+                    term: entry_term,
+                    index: 0,
+                },
+                payload: vec![0].into(),
+            };
+            let append = |store: &dyn LogStore, done| store.append(vec![entry], done);
+            log.durable(append).await.unwrap();
+            let log = reopen(disk.crash_synced());
+            log.recall_leader(0);
+            assert_eq!(log.store.state().vote.unwrap().committed, expected);
+        }
+    }
+
+    /// The power fails at each write and sync of three elections, and then either slot is damaged.
+    #[tokio::test]
+    async fn no_power_cut_and_no_damaged_slot_allows_a_second_vote() {
+        let votes = [
+            RaftVote::new(1, 0),
+            RaftVote::new_committed(1, 0),
+            RaftVote::new(2, 1),
+            // Another candidate has won the same term.
+            RaftVote::new_committed(2, 2),
+            RaftVote::new(3, 1),
+            RaftVote::new_committed(3, 1),
+        ];
+        let promise = |vote: &RaftVote| (vote.leader_id.term, vote.leader_id.voted_for);
+        for cut in 1.. {
+            let disk = MemoryDisk::new();
+            let mut log = reopen(disk.clone());
+            disk.fail(Fault {
+                at: FaultAt::Any,
+                nth: cut,
+                errno: 5,
+                sticky: true,
+            });
+            let mut acknowledged = 0_usize;
+            while acknowledged < votes.len() && log.save_vote(&votes[acknowledged]).await.is_ok() {
+                acknowledged += 1;
+            }
+            // The last one that was acknowledged, or the one that was being saved.
+            let allowed = [acknowledged.checked_sub(1), Some(acknowledged)];
+            let allowed = allowed.map(|place| votes.get(place?).map(promise));
+            for damaged in ["hard/a", "hard/b"] {
+                for image in [disk.crash_synced(), disk.copy()] {
+                    image.overwrite(damaged, &[1; 128]);
+                    let found = reopen(image).read_vote().await.unwrap();
+                    let found = found.as_ref().map(promise);
+                    assert!(found.is_some() || acknowledged == 0, "cut {cut}");
+                    assert!(allowed.contains(&found), "cut {cut}, {damaged}: {found:?}");
+                }
+            }
+            if acknowledged == votes.len() {
+                assert_eq!(cut, 17, "four promises, each written and synced twice");
+                return;
+            }
+        }
     }
 
     struct OnDisk;

@@ -11,17 +11,24 @@ use tokio::time::Instant;
 
 use crate::storage::vote::Vote;
 
-/// A pause lasts this many times as long as the write that caused it.
-const PAUSE_FACTOR: u32 = 6;
+/// A pause lasts this many times as long as the vote that caused it.
+const PAUSE_FACTOR: u32 = 3;
 
-/// The longest pause, so that one very slow write does not keep a node out for minutes.
+/// The longest pause, so that one very slow vote does not keep a node out for minutes.
 const PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// Leaves the election of a term time to finish.
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    term: u64,
+    since: Instant,
+    length: Duration,
+}
 
 #[derive(Debug)]
 pub(crate) struct Campaigns {
     node: u64,
-    /// When the latest write of the log ended, and the pause that follows it.
-    pause: Mutex<Option<(Instant, Duration)>>,
+    pause: Mutex<Option<Pause>>,
     /// This node was replaced as the leader, and no peer has called it since.
     awaits_call: AtomicBool,
     /// A planted bug: the disk's speed is ignored.
@@ -38,24 +45,33 @@ impl Campaigns {
         }
     }
 
-    /// Notes that a write of the log or the vote, which started at `began`, is durable.
-    pub(crate) fn on_written(&self, began: Instant) {
+    /// Notes that a vote, whose write started at `began`, is durable.
+    pub(crate) fn on_vote_stored(&self, term: u64, began: Instant) {
         if cfg!(debug_assertions) && self.is_hasty.load(Ordering::Relaxed) {
             return;
         }
-        // An election stores four votes in a row: the candidate's, the voter's, and both again once it is won. A node
-        // that campaigns before all are stored starts it over. The peers' disks are taken to be as slow as this one;
-        // if they are faster, they do not pause, and elect one of themselves.
-        let now = Instant::now();
-        let pause = PAUSE_MAX.min((now - began) * PAUSE_FACTOR);
-        // The latest write counts, so that a disk that has recovered ends the pause.
-        *self.pause.lock().unwrap_or_else(PoisonError::into_inner) = Some((now, pause));
+        // An election stores the candidate's vote, the voter's, and the first entry. A node that campaigns before all
+        // are stored starts it over. The peers' disks are taken to be as slow as this one; if they are faster, they do
+        // not pause, and elect one of themselves.
+        let since = Instant::now();
+        let length = PAUSE_MAX.min((since - began) * PAUSE_FACTOR);
+        *self.pause.lock().unwrap_or_else(PoisonError::into_inner) = Some(Pause {
+            term,
+            since,
+            length,
+        });
+    }
+
+    /// Notes that an entry is durable. The election of its term is then over.
+    pub(crate) fn on_entry_stored(&self, term: u64) {
+        let mut pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner);
+        pause.take_if(|pause| pause.term <= term);
     }
 
     /// The whole length of the current pause, or zero if there is none.
     pub(crate) fn pause(&self) -> Duration {
         match *self.pause.lock().unwrap_or_else(PoisonError::into_inner) {
-            Some((since, pause)) if since.elapsed() < pause => pause,
+            Some(pause) if pause.since.elapsed() < pause.length => pause.length,
             _ => Duration::ZERO,
         }
     }
@@ -92,10 +108,10 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    async fn write(campaigns: &Campaigns, takes: Duration) {
+    async fn store_vote(campaigns: &Campaigns, takes: Duration) {
         let began = Instant::now();
         advance(takes).await;
-        campaigns.on_written(began);
+        campaigns.on_vote_stored(5, began);
     }
 
     fn vote(term: u64, node: u64, committed: bool) -> Vote {
@@ -107,9 +123,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_very_slow_write_pauses_campaigns_for_twenty_seconds() {
+    async fn one_very_slow_vote_pauses_campaigns_for_twenty_seconds() {
         let campaigns = Campaigns::new(1);
-        write(&campaigns, 300 * SECOND).await;
+        store_vote(&campaigns, 300 * SECOND).await;
         advance(19 * SECOND).await;
         assert!(!campaigns.may_campaign());
         advance(SECOND).await;
@@ -117,11 +133,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_fast_write_ends_the_pause() {
+    async fn an_entry_of_its_term_ends_the_pause() {
         let campaigns = Campaigns::new(1);
-        write(&campaigns, 2 * SECOND).await;
-        assert_eq!(campaigns.pause(), 12 * SECOND);
-        write(&campaigns, Duration::ZERO).await;
+        store_vote(&campaigns, 2 * SECOND).await;
+        campaigns.on_entry_stored(4);
+        assert_eq!(campaigns.pause(), 6 * SECOND);
+        campaigns.on_entry_stored(5);
         assert!(campaigns.may_campaign());
     }
 

@@ -16,7 +16,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -52,6 +52,7 @@ use crate::storage::snapshot_file::{SnapshotEncoder, SnapshotInfo, SnapshotStore
 use pennon_evaluator::Version;
 
 pub use self::members::{Change, MemberChange, MemberStatus, Standing, Turn, Vote};
+pub use self::progress::Activity;
 pub use self::status::{Leader, Role, Status};
 pub use crate::consensus::rpc::{BoxFuture, CallError, PeerTransport, Rpc};
 pub use crate::consensus::state_machine::Blocking;
@@ -197,6 +198,8 @@ pub struct Raft {
     campaigns: Arc<Campaigns>,
     /// Counts the requests that brought entries or a part of a snapshot.
     replications: Arc<AtomicU64>,
+    /// Counts the pieces of large requests with entries.
+    pieces: Arc<AtomicU64>,
     /// Why this node cannot follow its leader.
     contradicted: watch::Sender<Option<String>>,
 }
@@ -259,6 +262,7 @@ impl Raft {
                 .save_vote(&RaftVote::new(applied.term, node))
                 .await?;
         }
+        adapter.recall_leader(node);
         let acknowledged = Arc::<Acknowledged>::default();
         let network = Network {
             acknowledged: acknowledged.clone(),
@@ -299,6 +303,7 @@ impl Raft {
             acknowledged,
             campaigns,
             replications: Arc::default(),
+            pieces: Arc::default(),
             contradicted: watch::Sender::default(),
         })
     }
@@ -566,7 +571,7 @@ impl Raft {
                 *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
                 let request: wire::AppendRequest = self.open(body)?.1;
                 if !request.entries.is_empty() {
-                    self.note_replication();
+                    self.replications.fetch_add(1, Ordering::Relaxed);
                 }
                 let ids = request.entries.iter().map(|entry| entry.log_id);
                 self.check_agrees(

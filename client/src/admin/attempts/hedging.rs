@@ -49,6 +49,18 @@ const SMALL_POSTS: &[Spec] = &[
     ops::StartRollout::SPEC,
 ];
 
+/// Kill switches go out on all turns at once (I16).
+const KILL_SWITCHES: &[Spec] = &[
+    ops::CancelPending::SPEC,
+    ops::DisableFlag::SPEC,
+    ops::DisableFlags::SPEC,
+];
+
+pub(super) fn is_kill_switch(outgoing: &Outgoing) -> bool {
+    let (path, _) = split(&outgoing.path);
+    outgoing.method == Method::POST && KILL_SWITCHES.iter().any(|spec| matches(spec.path, path))
+}
+
 /// Whether a request may be hedged, provided that it may be repeated at all.
 pub(super) fn suits(outgoing: &Outgoing) -> bool {
     let (path, query) = split(&outgoing.path);

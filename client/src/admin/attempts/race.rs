@@ -1,8 +1,10 @@
 //! The attempts of one request: when each begins, and which answer counts.
 //!
 //! An attempt begins when the last one has failed. For a hedged request, one also begins when all open attempts have
-//! been silent for a second. A final answer cancels the others. Any other answer waits for them, because an open
-//! attempt may still apply the write (I9), or bring the warnings that a repeated write lacks.
+//! been silent for a second. A kill switch waits for neither (I16). A final answer cancels the others. Any other answer waits
+//! for them, because an open attempt may still apply the write (I9), or bring the warnings that a repeated write lacks.
+//!
+//! A lone URL may be that of a load balancer, so it has several turns, each with a connection of its own.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -24,6 +26,13 @@ use crate::net::http1::{NoAnswer, Outgoing};
 
 /// How long the open attempts may be silent before another begins.
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
+
+/// How soon a kill switch is sent again where it has failed. It doubles twice.
+const KILL_SWITCH_AGAIN: Duration = Duration::from_millis(250);
+/// The turns of a lone URL. A balancer that goes round gives one of them to a sound node, even if two are faulty.
+const LONE_TURNS: usize = 3;
+/// The attempts on each turn, unless the caller has set a limit.
+pub(in crate::admin) const ROUNDS_MAX: u32 = 3;
 
 type Outcome = Result<RawAnswer, NoAnswer>;
 
@@ -79,8 +88,11 @@ pub(super) struct Race<'a> {
     limits: Limits,
     deadline: Instant,
     open: Vec<OpenAttempt<'a>>,
-    /// The endpoints without an open attempt, next first.
+    /// The turns without an open attempt, next first.
     turns: VecDeque<Turn>,
+    is_kill_switch: bool,
+    /// The attempts between two pauses.
+    round_len: u32,
     tried: u32,
     /// The end of the pause after a round.
     resume_at: Instant,
@@ -107,11 +119,23 @@ impl<'a> Race<'a> {
         debug_assert!(!(limits.allows_hedging && repeat == Repeat::Never)); // I9
         let now = Instant::now();
         let first = locked(&pool.preferred).endpoint;
-        let turns = (first..pool.len()).chain(0..first).map(|endpoint| Turn {
+        let turn = |endpoint, hedge_at| Turn {
             endpoint,
             attempts: 0,
-            hedge_at: now,
-        });
+            hedge_at,
+        };
+        let endpoints = (first..pool.len()).chain(0..first);
+        let mut turns = VecDeque::from_iter(endpoints.map(|endpoint| turn(endpoint, now)));
+        let is_kill_switch = limits.allows_hedging && hedging::is_kill_switch(outgoing);
+        let mut round_len = pool.len();
+        if limits.allows_hedging && pool.len() == 1 {
+            turns.resize_with(LONE_TURNS, || turn(0, now));
+            if is_kill_switch {
+                round_len = LONE_TURNS;
+                // A balancer that chooses at random may give all of those to the faulty node.
+                turns.extend((1..=3).map(|later| turn(0, now + HEDGE_AFTER * later)));
+            }
+        }
         Race {
             pool,
             outgoing,
@@ -119,7 +143,9 @@ impl<'a> Race<'a> {
             limits,
             deadline,
             open: Vec::new(),
-            turns: turns.collect(),
+            turns,
+            is_kill_switch,
+            round_len: u32::try_from(round_len).unwrap_or(u32::MAX),
             tried: 0,
             resume_at: now,
             doubt: false,
@@ -161,7 +187,7 @@ impl<'a> Race<'a> {
 
     /// Returns when the next attempt is due, and its place in `turns`.
     fn next_turn(&self) -> Option<(Instant, usize)> {
-        if self.is_closed || self.tried >= self.limits.attempts_max {
+        if self.is_closed || self.tried >= self.attempts_max() {
             return None;
         }
         let silences = self.open.iter();
@@ -176,17 +202,32 @@ impl<'a> Race<'a> {
         }
         let turns = self.turns.iter().enumerate();
         let (place, turn) = turns.min_by_key(|(_, turn)| turn.hedge_at)?;
+        if self.is_kill_switch {
+            return Some((turn.hedge_at, place));
+        }
         Some((turn.hedge_at.max(silent_since + HEDGE_AFTER), place))
+    }
+
+    fn attempts_max(&self) -> u32 {
+        match self.limits.attempts_max {
+            Some(attempts_max) => attempts_max,
+            // A node that is starting, or has no leader yet, will take it soon. A wrong URL still fails at once.
+            None if self.is_kill_switch && self.reached.0.is_some() => u32::MAX,
+            None => self.round_len.saturating_mul(ROUNDS_MAX),
+        }
     }
 
     fn begin(&mut self, place: usize) {
         let Some(mut turn) = self.turns.remove(place) else {
-            unreachable!("an endpoint is in `turns` unless it has an open attempt");
+            unreachable!("a turn is in `turns` unless it has an open attempt");
         };
         let now = Instant::now();
         turn.attempts += 1;
         // Nodes that refuse at once, as during an election, must not use up all attempts while one hangs.
-        turn.hedge_at = now + HEDGE_AFTER * (1 << turn.attempts.min(2));
+        turn.hedge_at = match self.is_kill_switch {
+            true => now + KILL_SWITCH_AGAIN * (1 << (turn.attempts - 1).min(2)),
+            false => now + HEDGE_AFTER * (1 << turn.attempts.min(2)),
+        };
         let progress = Arc::new(Progress {
             silent_since: Mutex::new(now),
             may_have_arrived: AtomicBool::new(false),
@@ -199,10 +240,15 @@ impl<'a> Race<'a> {
         let (pool, outgoing, endpoint) = (self.pool, self.outgoing, turn.endpoint);
         let (deadline, limits) = (self.deadline, self.limits);
         let shared = Arc::clone(&progress);
+        // An idle connection to a balancer may lead to the node that has just failed.
+        let idle = match self.tried == 0 || pool.len() > 1 {
+            true => pool.take_idle(endpoint),
+            false => None,
+        };
         let outcome = Box::pin(async move {
             let (commit, skipped_ack) = commit.unzip();
             let outgoing = commit.as_ref().unwrap_or(outgoing);
-            let attempt = pool.attempt(endpoint, outgoing, deadline, limits, &shared);
+            let attempt = pool.attempt(endpoint, idle, outgoing, deadline, limits, &shared);
             Ok(RawAnswer {
                 skipped_ack,
                 ..attempt.await?
@@ -254,7 +300,8 @@ impl<'a> Race<'a> {
             Err(no_answer) => self.note_error(ended.number, attempt, &no_answer.into_error()),
         }
         if may_repeat && self.open.is_empty() {
-            self.resume_at = (Instant::now() + self.pool.pause(self.tried)).min(self.deadline);
+            let pause = self.pool.pause(self.tried, self.round_len);
+            self.resume_at = (Instant::now() + pause).min(self.deadline);
         }
         None
     }

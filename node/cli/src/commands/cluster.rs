@@ -156,7 +156,7 @@ async fn change(
     context.print(&changed, format!("{} {became}", shown(&changed.name)))
 }
 
-/// A vote for the new one, then the old one goes: at no time are there fewer voters than before.
+/// A vote for the new one, then the old one goes: at no time are there fewer reachable voters than before.
 async fn replace(context: &CliContext, args: &ReplaceArgs) -> Result<(), Failure> {
     let before = context.admin.cluster().await?;
     let Some(old) = before.member(&args.old) else {
@@ -175,6 +175,13 @@ async fn replace(context: &CliContext, args: &ReplaceArgs) -> Result<(), Failure
         if dry.dry_run {
             let text = format!("{} would be removed after this step:", old.name);
             context.terminal.note(shown(&text));
+        }
+        // Beside an unreachable voter, a quorum would need the new one, whose disk has yet to show that it works.
+        if now
+            .member(&args.old)
+            .is_some_and(|old| old.voter && !old.answers)
+        {
+            change(context, dry, ops::DemoteMember::new(&args.old)).await?;
         }
         change(context, dry, ops::PromoteMember::new(&args.new)).await?;
     }

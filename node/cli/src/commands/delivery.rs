@@ -27,7 +27,7 @@ Examples:
   pennon status --env production                    delivery status of the environment
   pennon status checkout.new-ui --env production    delivery status of a flag's last change
 
-Exit code 7 if a connected client has not received the change.")]
+Exit code 7 if a connected client has not received the change, or if the node that answers lags (except with --stale).")]
 pub struct StatusCommand {
     /// Flag key; omit for the whole environment
     flag: Option<String>,
@@ -65,7 +65,9 @@ pub async fn status(command: StatusCommand, context: CliContext) -> Result<(), F
         context.terminal.value(&response.json())?;
     }
     let mut laggards = delivery.laggards.iter().flatten();
-    match laggards.any(|one| one.state != LaggardState::Disconnected) {
+    // A node that lags may not know of the last change, and then nobody has it.
+    let is_unsure = context.admin.has_lagged() && !context.stale;
+    match is_unsure || laggards.any(|one| one.state != LaggardState::Disconnected) {
         true => Err(Failure::silent(Exit::CheckFailed)),
         false => Ok(()),
     }

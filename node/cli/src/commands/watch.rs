@@ -102,10 +102,27 @@ async fn follow(
         &format!("{}, {}", shown(env), counted(seen.flags(), "flag")),
     )?;
     loop {
-        if before.version.is_some_and(|version| version > seen.version) {
-            show_changes(context, &get, &mut seen, client).await?;
-        }
-        let Some(now) = statuses.next().await else {
+        let is_behind = before.version.is_some_and(|version| version > seen.version);
+        // Reading the changes can take long at a node that lags. A status that says so must not wait for that.
+        let is_news = |now: &Status| {
+            now.is_connected() != before.is_connected() || now.is_fresh() != before.is_fresh()
+        };
+        let next_status = async {
+            loop {
+                match statuses.next().await {
+                    Some(now) if is_behind && !is_news(&now) => {}
+                    other => break other,
+                }
+            }
+        };
+        let now = tokio::select! {
+            shown = show_changes(context, &get, &mut seen, client), if is_behind => {
+                shown?;
+                Some(client.status())
+            }
+            now = next_status => now,
+        };
+        let Some(now) = now else {
             return Ok(());
         };
         show_status(context, &before, &now)?;

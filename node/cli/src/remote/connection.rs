@@ -117,6 +117,8 @@ pub struct CliContext {
     pub ca_file: Option<PathBuf>,
     /// Longest time for a request.
     pub timeout: Duration,
+    /// Whether `--stale` was given.
+    pub stale: bool,
 }
 
 /// Decodes a stored value, without the fields that only a newer node knows.
@@ -314,6 +316,7 @@ impl ConnectionArgs {
             authority,
             ca_file: self.ca_file(),
             timeout: self.timeout,
+            stale: self.stale,
         })
     }
 

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use self::service::{Cause, LOOK_INTERVAL, Look, ServiceMeter};
 use crate::net::Connect;
 use crate::peer::PeerClient;
-use crate::peer::messages::{Judgement, Reign as LeaderTerm};
+use crate::peer::messages::{Judgement, Reign as LeaderTerm, Stalls};
 use crate::store::read_index::ReadIndex;
 
 /// The time between two questions to a silent leader's address, and between two polls of the voters.
@@ -30,6 +30,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The longest time between two polls, for a voter that stays alone in its opinion.
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The time between two questions for the leader's stalls, while it reports none.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long each successor gets to start its election before the next one does.
 const TURN: Duration = Duration::from_secs(1);
@@ -49,6 +52,8 @@ pub struct Failover {
     suspicion: watch::Sender<Suspicion>,
     /// A planted bug: a leader is judged by its heartbeats alone.
     pub keeps_useless_leader: bool,
+    /// A planted bug: a kill switch that waits is not held against the leader.
+    pub ignores_kill_switches: bool,
 }
 
 /// What this voter holds against the leader of one term.
@@ -87,6 +92,7 @@ impl Failover {
             silence: heartbeat * 3 / 2,
             suspicion: watch::Sender::default(),
             keeps_useless_leader: false,
+            ignores_kill_switches: false,
         }
     }
 
@@ -166,18 +172,42 @@ impl Failover {
 
     /// Keeps [`Suspicion::no_progress`] up to date.
     async fn watch_progress(&self, leader: &MemberStatus, meter: &mut ServiceMeter) {
+        // The latest report stays while the leader does not answer.
+        let report = watch::Sender::new(Stalls::default());
+        let look = async {
+            loop {
+                let stalls = report.borrow().clone();
+                let cause = meter.on_look(Look {
+                    calls: self.read_index.calls(),
+                    stall: Duration::from_millis(stalls.uncommitted_ms),
+                    kill_switch_wait: Duration::from_millis(stalls.kill_switch_ms),
+                    activity: self.raft.activity(),
+                    disk_allowance: self.raft.disk_allowance(),
+                });
+                let cause = cause.filter(|_| !self.keeps_useless_leader);
+                self.suspect(|suspicion| suspicion.no_progress = cause);
+                sleep(LOOK_INTERVAL).await;
+            }
+        };
+        tokio::join!(biased; self.fetch_stalls(leader, &report), look);
+    }
+
+    /// Keeps the leader's report up to date.
+    async fn fetch_stalls(&self, leader: &MemberStatus, report: &watch::Sender<Stalls>) {
         loop {
-            let next_look = Instant::now() + LOOK_INTERVAL;
-            let stalls = self.peers.stalls(leader, next_look).await;
-            let cause = meter.on_look(Look {
-                unanswered_since: self.read_index.unanswered_since(),
-                stall: stalls.map(|stalls| Duration::from_millis(stalls.uncommitted_ms)),
-                idle_mark: self.raft.idle_mark(),
-                disk_allowance: self.raft.disk_allowance(),
-            });
-            let cause = cause.filter(|_| !self.keeps_useless_leader);
-            self.suspect(|suspicion| suspicion.no_progress = cause);
-            sleep_until(next_look).await;
+            let asked_at = Instant::now();
+            let mut pause = REPORT_INTERVAL;
+            if let Some(mut stalls) = self.peers.stalls(leader, asked_at + POLL_PAUSE_MAX).await {
+                if self.ignores_kill_switches {
+                    stalls.kill_switch_ms = 0;
+                }
+                let longest_ms = stalls.uncommitted_ms.max(stalls.kill_switch_ms);
+                if Duration::from_millis(longest_ms) >= LOOK_INTERVAL {
+                    pause = LOOK_INTERVAL;
+                }
+                report.send_replace(stalls);
+            }
+            sleep_until(asked_at + pause).await;
         }
     }
 
@@ -234,7 +264,7 @@ impl Failover {
             // All voters must compute the same order, so this cannot change within an upgrade.
             Cause::Exited => 0,
             // Otherwise two faulty nodes with the lowest ids could take turns forever.
-            Cause::Unanswered(_) | Cause::Stalled(_) => term.leader,
+            Cause::Unanswered(_) | Cause::Stalled(_) | Cause::KillSwitchWaits(_) => term.leader,
         };
         successors::place(status.node, &judgements, voters().count(), first_id)
     }

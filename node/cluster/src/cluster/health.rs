@@ -242,6 +242,7 @@ impl Membership {
         Stalls {
             uncommitted_ms: self.uncommitted().as_millis() as u64,
             refused: self.events.refusals(),
+            kill_switch_ms: self.writer.kill_switch_wait().as_millis() as u64,
         }
     }
 }

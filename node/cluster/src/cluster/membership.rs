@@ -27,6 +27,7 @@ use crate::clock::agreed::AgreedClock;
 pub use crate::peer::messages::MembershipError;
 use crate::peer::{PeerClient, PeerError};
 use crate::store::read_index::ReadIndex;
+use crate::store::writer::Writer;
 
 /// Entries that a learner may lack when it gets a vote: it has them before the next heartbeat.
 pub(super) const LAG_MAX: u64 = 1_000;
@@ -55,6 +56,7 @@ pub struct Membership {
     pub raft: Raft,
     pub peers: PeerClient,
     pub read_index: ReadIndex,
+    pub writer: Writer,
     pub clock: Arc<AgreedClock>,
     pub events: Arc<dyn EventHealth>,
     pub autopilot: bool,

@@ -360,6 +360,7 @@ mod tests {
             stalls: Stalls {
                 uncommitted_ms,
                 refused,
+                kill_switch_ms: 0,
             },
             ..Condition::default()
         };

@@ -23,6 +23,20 @@ pub(crate) const LOG_TARGET: &str = "pennon_server::http::serve";
 /// Between two warnings about the limit.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
+/// The descriptors that no listener takes. The log, snapshots, events and calls to peers need them.
+const FILES_KEPT: u64 = 128;
+
+/// Refuses an open-file limit at which a node's own files would leave too few connections.
+pub fn check_file_limit() -> Result<(), String> {
+    match getrlimit(Resource::Nofile).current {
+        Some(files) if files < 2 * FILES_KEPT => Err(format!(
+            "the open-file limit is {files}, and a node needs at least {}: raise it with ulimit -n or LimitNOFILE",
+            2 * FILES_KEPT
+        )),
+        _ => Ok(()),
+    }
+}
+
 pub struct Share {
     pub most: usize,
     pub eighths: u64,
@@ -30,7 +44,10 @@ pub struct Share {
 
 impl Share {
     pub fn of(&self, files_max: Option<u64>) -> usize {
-        let part = files_max.map_or(u64::MAX, |files| files / 8 * self.eighths);
+        let part = files_max.map_or(u64::MAX, |files| {
+            let spare = files.saturating_sub(FILES_KEPT).max(1);
+            spare.min(files / 8 * self.eighths)
+        });
         usize::try_from(part).map_or(self.most, |part| part.min(self.most))
     }
 

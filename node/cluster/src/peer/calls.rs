@@ -22,6 +22,7 @@ use super::messages::{
 };
 
 const DISK_HUNG: Field<u64> = Field::new("disk_hung_seconds");
+const KILL_SWITCH_WAIT: Field<u64> = Field::new("kill_switch_ms");
 /// The peer address of the caller of a [`SuccessionCall`].
 pub const CALLER_ADDRESS: Field<String> = Field::new("address");
 
@@ -143,7 +144,20 @@ calls! {
     };
     /// From a member of a replaced cluster to its successor, which says whether it has stored them.
     "lost-kill-switches", Http: LostKillSwitchesCall { cluster: ClusterId, lost: Vec<LostKillSwitch> } -> bool;
-    "stalls", Http: StallsCall -> Stalls;
+    "stalls", Http: StallsCall -> Stalls where {
+        fn encode_response(stalls: Stalls) -> Result<Bytes, Unreadable> {
+            let mut tail = Tail::default();
+            if stalls.kill_switch_ms > 0 {
+                tail.set(&KILL_SWITCH_WAIT, &stalls.kill_switch_ms);
+            }
+            codec::encode_with_tail(FORMAT, &stalls, &tail)
+        }
+        fn decode_response(bytes: &[u8]) -> Result<Stalls, Unreadable> {
+            let (stalls, tail) = codec::decode_with_tail(FORMAT, bytes)?;
+            let kill_switch_ms = tail.get(&KILL_SWITCH_WAIT).unwrap_or(0);
+            Ok(Stalls { kill_switch_ms, ..stalls })
+        }
+    };
     "clock", Http: ClockCall -> u64;
     "space", Http: SpaceCall -> SpaceReport;
     "standing", Http: StandingCall { node: u64 } -> Option<Standing>;

@@ -204,11 +204,7 @@ impl PeerClient {
     }
 
     /// Asks a member how it is; `None` without an answer, or if another node has its address now.
-    pub(crate) async fn status(
-        &self,
-        member: &MemberStatus,
-        deadline: Instant,
-    ) -> Option<PeerStatus> {
+    pub async fn status(&self, member: &MemberStatus, deadline: Instant) -> Option<PeerStatus> {
         let status = self.ask(&member.member, StatusCall {}, deadline).await;
         status.ok().filter(|status| status.node == member.id)
     }

@@ -95,6 +95,9 @@ pub struct Stalls {
     pub uncommitted_ms: u64,
     /// How long it has refused all events, and the latest reason.
     pub refused: Option<(u64, String)>,
+    /// How long the oldest kill switch has waited at the leader's Writer. It travels in the tail.
+    #[serde(skip)]
+    pub kill_switch_ms: u64,
 }
 
 /// A cluster, and those that it has replaced.

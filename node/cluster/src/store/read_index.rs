@@ -53,6 +53,14 @@ struct ReadIndexResult {
     began: Duration,
 }
 
+/// What became of this node's ReadIndex calls to a leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Calls {
+    pub(crate) answered: u64,
+    /// Whether it has sent one since the last answer.
+    pub(crate) is_waiting: bool,
+}
+
 /// Handle to the task that runs the rounds. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ReadIndex {
@@ -61,7 +69,7 @@ pub struct ReadIndex {
     proofs: watch::Receiver<ReadIndexResult>,
     wanted: Arc<watch::Sender<u64>>,
     raft_views: watch::Receiver<MachineView>,
-    unanswered_since: watch::Receiver<Option<Instant>>,
+    calls: watch::Receiver<Calls>,
 }
 
 impl ReadIndex {
@@ -77,9 +85,9 @@ impl ReadIndex {
         let (proofs_tx, proofs) = watch::channel(ReadIndexResult::default());
         let (wanted, wanted_rx) = watch::channel(0);
         let raft_views = raft.views();
-        let (unanswered_tx, unanswered_since) = watch::channel(None);
+        let (calls_tx, calls) = watch::channel(Calls::default());
         let rounds = Rounds {
-            unanswered_since: unanswered_tx,
+            calls: calls_tx,
             raft,
             peers,
             clock,
@@ -98,7 +106,7 @@ impl ReadIndex {
             proofs,
             wanted: Arc::new(wanted),
             raft_views,
-            unanswered_since,
+            calls,
         }
     }
 
@@ -119,7 +127,7 @@ impl ReadIndex {
                 proofs,
                 wanted,
                 raft_views: views,
-                unanswered_since: watch::channel(None).1,
+                calls: watch::channel(Calls::default()).1,
             },
             prover,
         )
@@ -156,9 +164,8 @@ impl ReadIndex {
         (proof.round > 0).then_some(proof.began)
     }
 
-    /// When this node sent its first ReadIndex call since the last one that a leader answered.
-    pub(crate) fn unanswered_since(&self) -> Option<Instant> {
-        *self.unanswered_since.borrow()
+    pub(crate) fn calls(&self) -> Calls {
+        *self.calls.borrow()
     }
 
     /// Waits for a round that begins after this call.
@@ -234,7 +241,7 @@ impl ReadIndexDriver {
 }
 
 struct Rounds {
-    unanswered_since: watch::Sender<Option<Instant>>,
+    calls: watch::Sender<Calls>,
     raft: Raft,
     peers: PeerClient,
     clock: Arc<dyn Clock>,
@@ -280,8 +287,7 @@ impl Rounds {
     }
 
     async fn ask(&self, leader: &MemberStatus) -> Option<u64> {
-        let since = self.unanswered_since.borrow().unwrap_or_else(Instant::now);
-        self.unanswered_since.send_replace(Some(since));
+        self.calls.send_modify(|calls| calls.is_waiting = true);
         let mut leaders = self.raft.leaders();
         leaders.mark_unchanged();
         let index = tokio::select! {
@@ -290,7 +296,10 @@ impl Rounds {
             // A replaced leader may never answer, and that wait would count against its successor.
             Ok(()) = leaders.changed() => return None,
         };
-        self.unanswered_since.send_replace(None);
+        self.calls.send_modify(|calls| {
+            calls.answered += 1;
+            calls.is_waiting = false;
+        });
         Some(index)
     }
 

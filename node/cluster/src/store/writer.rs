@@ -14,6 +14,7 @@
 //! `write_through_leader` is the way in on every node: to the local Writer, or once to the leader's.
 
 mod large;
+mod waits;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::waits::Waits;
 use crate::clock::Clock;
 use crate::offload;
 pub use crate::peer::messages::Written;
@@ -97,6 +99,7 @@ struct Waiting {
 struct Urgency {
     is_raised: AtomicBool,
     raised: Notify,
+    waits: Waits,
 }
 
 /// In the queue: whoever changes this first decides whether it is proposed or given up.
@@ -152,12 +155,18 @@ impl Writer {
         self.queue.closed().await;
     }
 
+    /// How long the oldest kill switch has waited for its answer.
+    pub fn kill_switch_wait(&self) -> Duration {
+        self.urgency.waits.longest()
+    }
+
     /// Hands a change set to the local Writer and waits for its answer.
     pub async fn enqueue(&self, request: Arc<Request>, deadline: Instant) -> Written {
         let is_kill_switch = request.is_kill_switch();
         if !is_kill_switch && self.queue.capacity() <= KILL_SWITCH_PLACES {
             return Written::Busy;
         }
+        let _wait = is_kill_switch.then(|| self.urgency.waits.begin());
         let (answer, answered) = oneshot::channel();
         let taken = Arc::new(AtomicU8::new(QUEUED));
         match self.queue.try_send(Waiting {

@@ -56,6 +56,20 @@ fn goodbye_retry(streams: u64) -> Duration {
     Duration::from_millis(streams).clamp(SHORTEST, LONGEST)
 }
 
+/// The same from a node that lags. Its clients may be missing a kill switch, and one with a single URL waits twice as long.
+fn dismissal_retry(streams: u64) -> Duration {
+    const SHORTEST: Duration = Duration::from_millis(200);
+    const LONGEST: Duration = Duration::from_secs(1);
+    Duration::from_millis(streams).clamp(SHORTEST, LONGEST)
+}
+
+/// How often a node has sent its clients away, and within how long the latest were to connect again.
+#[derive(Clone, Copy, Default)]
+struct Dismissal {
+    number: u64,
+    retry: Duration,
+}
+
 /// The longest frame that is copied behind its header, in bytes.
 const COPIED_MAX: usize = 16 << 10;
 
@@ -71,6 +85,7 @@ pub struct Hub {
     open: AtomicU64,
     /// What every client is told at the end: by how many there were, not how many are left.
     goodbye: OnceLock<Duration>,
+    dismissal: watch::Sender<Dismissal>,
     receipts: Arc<Receipts>,
     reached: Mutex<Reached>,
     pub leases: Arc<Leases>,
@@ -125,6 +140,7 @@ impl Hub {
             added: Notify::new(),
             open: AtomicU64::new(0),
             goodbye: OnceLock::new(),
+            dismissal: watch::Sender::default(),
             receipts,
             reached: Mutex::default(),
         });
@@ -141,6 +157,29 @@ impl Hub {
     /// Open streams.
     pub fn streams(&self) -> u64 {
         self.open.load(Ordering::Relaxed)
+    }
+
+    /// Ends the streams that are open now with a goodbye, because this node lags. New ones are served.
+    pub fn dismiss(&self) {
+        let retry = dismissal_retry(self.streams());
+        self.dismissal.send_modify(|dismissal| {
+            dismissal.number += 1;
+            dismissal.retry = retry;
+        });
+        for (_, channel) in self.open_channels() {
+            channel.wake();
+        }
+    }
+
+    /// How often [`Self::dismiss`] was called.
+    pub fn dismissals(&self) -> u64 {
+        self.dismissal.borrow().number
+    }
+
+    /// Waits for the next call of [`Self::dismiss`].
+    pub async fn next_dismissal(&self) {
+        // The sender is this value's own.
+        let _ = self.dismissal.subscribe().changed().await;
     }
 
     /// Who has acknowledged what.
@@ -190,6 +229,7 @@ impl Hub {
         Streaming {
             published: channel.follow(),
             cluster: hub.source.read_index.view().cluster().to_string(),
+            dismissals_before: hub.dismissals(),
             open: Open { hub, channel, seat },
             drained: Box::pin(draining.clone().cancelled_owned()),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
@@ -317,6 +357,7 @@ pub struct Streaming {
     open: Open,
     published: watch::Receiver<PublishedView>,
     draining: CancellationToken,
+    dismissals_before: u64,
     /// Both are kept between waits, so that a message does not register them again.
     drained: Pin<Box<WaitForCancellationFutureOwned>>,
     timer: Pin<Box<Sleep>>,
@@ -406,11 +447,9 @@ impl Streaming {
             }
             let published = self.published.borrow_and_update().clone();
             if self.draining.is_cancelled() {
-                self.end();
                 let hub = &self.open.hub;
-                let retry = hub.goodbye.get_or_init(|| goodbye_retry(hub.streams()));
-                let retry_ms = retry.as_millis() as u64;
-                self.say(&published, &StreamMessage::Goodbye { retry_ms });
+                let retry = *hub.goodbye.get_or_init(|| goodbye_retry(hub.streams()));
+                self.say_goodbye(&published, retry);
                 continue;
             }
             let caller = &self.subscription.caller;
@@ -427,12 +466,23 @@ impl Streaming {
                 self.cursor.hurry();
             }
             let now = self.now();
+            let dismissal = *self.open.hub.dismissal.borrow();
             match self.cursor.next(&published, now) {
+                // The client first gets all that this node has, because it may find nothing better.
+                Step::Wait(_) if dismissal.number > self.dismissals_before => {
+                    self.say_goodbye(&published, dismissal.retry);
+                }
                 Step::Wait(_) if self.queue_proposal(&published, now) => {}
                 Step::Wait(until) => self.wait(until.saturating_sub(now)).await?,
                 step => self.send(&published, step).await?,
             }
         }
+    }
+
+    fn say_goodbye(&mut self, published: &PublishedView, retry: Duration) {
+        self.end();
+        let retry_ms = retry.as_millis() as u64;
+        self.say(published, &StreamMessage::Goodbye { retry_ms });
     }
 
     /// Ends the stream after what is queued.

@@ -69,8 +69,9 @@ impl Handler for Core {
     }
 
     fn on_piece(&self, path: &str) {
-        if path.starts_with("raft/") {
-            self.raft.note_replication();
+        let name = path.strip_prefix("raft/");
+        if let Some(rpc) = Rpc::ALL.into_iter().find(|rpc| name == Some(rpc.as_str())) {
+            self.raft.note_piece(rpc);
         }
     }
 }

@@ -63,17 +63,22 @@ pub(crate) async fn serve_api(listener: Box<dyn Listen>, app: Arc<App>, stop: Ca
     .now();
     let places = Places::new(limit, (limit / RESERVE_DIVISOR).max(1));
     app.places.get_or_init(|| places.clone());
-    let router = super::routes::router(app);
+    let router = super::routes::router(app.clone());
+    let dismissals = move || app.plane().map_or(0, |plane| plane.hub.dismissals());
     accept(listener, places, stop, move |io, place, stop| {
-        serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+        let io = Stalling::new(io, STALL_MAX);
+        serve_client(io, router.clone(), dismissals.clone(), place, stop)
     })
     .await;
 }
 
 /// Serves one connection of a client: requests, until one of them makes it a stream.
+///
+/// `dismissals` counts how often this node has sent its clients away because it lags.
 async fn serve_client(
     io: Stalling<BoxedIo>,
     router: axum::Router,
+    dismissals: impl Fn() -> u64 + Clone + Send + 'static,
     place: Arc<Place>,
     stop: CancellationToken,
 ) {
@@ -84,6 +89,7 @@ async fn serve_client(
         let requests = serve_requests(
             io,
             router,
+            dismissals,
             place.clone(),
             has_request.clone(),
             closing.clone(),
@@ -129,6 +135,7 @@ async fn evict(place: &Place, has_request: &CancellationToken, closing: &Cancell
 async fn serve_requests(
     mut io: Stalling<BoxedIo>,
     router: axum::Router,
+    dismissals: impl Fn() -> u64 + Clone + Send + 'static,
     place: Arc<Place>,
     has_request: CancellationToken,
     stop: CancellationToken,
@@ -141,6 +148,8 @@ async fn serve_requests(
     let (switch, upgrade) = (Switch::default(), Upgrade::default());
     let (to, asked) = (switch.clone(), upgrade.clone());
     let breakage = io.breakage.clone();
+    let dismissals_before = dismissals();
+    let closing = stop.clone();
     let respond = move |mut request: Request<Incoming>, place: Arc<Place>| {
         request.extensions_mut().insert(breakage.clone());
         request.extensions_mut().insert(place.clone());
@@ -149,6 +158,8 @@ async fn serve_requests(
             request.extensions_mut().insert(to.clone());
         }
         let router = router.clone();
+        let dismissals = dismissals.clone();
+        let closing = closing.clone();
         let has_request = (!place.is_regular()).then(|| has_request.clone());
         async move {
             let request = match has_request {
@@ -156,7 +167,13 @@ async fn serve_requests(
                 None => request.map(axum::body::Body::new),
             };
             let Ok(mut response) = router.oneshot(request).await;
-            if !is_http2 && !place.is_regular() {
+            // With a new connection, a load balancer chooses again. Closing an idle one could fail a request that crosses it.
+            let is_dismissed = dismissals() > dismissals_before
+                && response.status() != http::StatusCode::SWITCHING_PROTOCOLS;
+            if is_http2 && is_dismissed {
+                closing.cancel();
+            }
+            if !is_http2 && (is_dismissed || !place.is_regular()) {
                 response
                     .headers_mut()
                     .insert(CONNECTION, HeaderValue::from_static("close"));
@@ -225,7 +242,13 @@ mod tests {
             .route("/", get(async || ()))
             .route("/slow", get(slow));
         let serve = move |io, place, stop| {
-            serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+            serve_client(
+                Stalling::new(io, STALL_MAX),
+                router.clone(),
+                || 0,
+                place,
+                stop,
+            )
         };
         tokio::spawn(accept(
             listener,
@@ -269,7 +292,13 @@ mod tests {
         }
         let router = axum::Router::new().route("/", get(async || ()));
         let serve = move |io, place, stop| {
-            serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+            serve_client(
+                Stalling::new(io, STALL_MAX),
+                router.clone(),
+                || 0,
+                place,
+                stop,
+            )
         };
         tokio::spawn(accept(listener, places, CancellationToken::new(), serve));
         let request = async |_| {

@@ -29,7 +29,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// A node whose proof is older has probably lost its quorum, so the next one is tried.
-const AGE_MAX_MS: i64 = 2_000;
+const AGE_MAX_MS: i64 = 1_500;
 
 pub(super) struct Follower {
     pub(super) app: Arc<App>,

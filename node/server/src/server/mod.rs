@@ -613,6 +613,7 @@ impl Shared {
             heartbeat,
         );
         failover.keeps_useless_leader = Broken::UselessLeader.is(self.options.broken);
+        failover.ignores_kill_switches = Broken::TrickleExcuses.is(self.options.broken);
         if Broken::HastyElections.is(self.options.broken) {
             raft.plant_hasty_elections();
         }
@@ -687,6 +688,7 @@ impl Shared {
                 raft: raft.clone(),
                 peers: peers.clone(),
                 read_index,
+                writer: writer.clone(),
                 clock: agreed.clone(),
                 events: sharing.clone(),
                 autopilot: self.autopilot,

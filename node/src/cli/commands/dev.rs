@@ -199,7 +199,7 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
     let made = Made::decide(&command, Made::read(&command.data)?)?;
     let (extensions, log_format) = configure(command.additional.clone(), made.nodes, terminal)?;
     logging::start(&command.log, log_format)?;
-    serve::take_files();
+    serve::take_files()?;
     let mut signals = Signals::take()?;
     let listeners = listen(&command, made).await?;
     let mut files = match &command.files {
@@ -410,6 +410,7 @@ async fn show(
         admin = admin.with_actor("demo")?;
     }
     let context = CliContext {
+        stale: false,
         admin,
         terminal,
         urls: urls.to_vec(),

@@ -106,7 +106,7 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
     };
     let name = command.name.unwrap_or_else(host);
     logging::start(&command.log, command.log_format.unwrap_or_default())?;
-    take_files();
+    take_files()?;
     // Issuers are all that a relay reaches through the proxy of the environment.
     if command.workloads_file.is_some() {
         outbound::configure(None).map_err(|why| Failure::usage(why.to_string()))?;

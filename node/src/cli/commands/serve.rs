@@ -113,7 +113,7 @@ async fn serve(command: ServeCommand) -> Result<(), Failure> {
     if let Some(broken) = broken {
         tracing::warn!("{VARIABLE}={broken}: this node runs with an injected bug");
     }
-    take_files();
+    take_files()?;
     let mut signals = Signals::take()?;
     let admin_tokens = match &settings.admin_token_file {
         Some(file) => read_tokens(file)?,
@@ -195,7 +195,7 @@ async fn serve(command: ServeCommand) -> Result<(), Failure> {
 
 /// Lets this process open as many files as it may at all. The usual limit is for programs that people use by hand, and
 /// each client here is a file.
-pub(crate) fn take_files() {
+pub(crate) fn take_files() -> Result<(), Failure> {
     let mut limit = getrlimit(Resource::Nofile);
     // macOS reports no hard limit, but can reject a soft limit above OPEN_MAX.
     const MACOS_OPEN_MAX: u64 = 10_240;
@@ -206,6 +206,7 @@ pub(crate) fn take_files() {
     if let Err(why) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!(%why, "cannot raise the open file limit");
     }
+    pennon_cluster::net::listener::check_file_limit().map_err(Failure::usage)
 }
 
 fn read_tokens(file: &Path) -> Result<AdminTokens, Failure> {

@@ -3,7 +3,16 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::Raft;
+use super::{Raft, Rpc};
+
+/// Two counts that stand still while a follower waits for its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Activity {
+    /// The requests with entries, and the pieces of a snapshot, which it needs from any leader.
+    pub stored: u64,
+    /// The pieces of entries that are still on their way.
+    pub pieces: u64,
+}
 
 impl Raft {
     /// Notes that a peer's request has arrived.
@@ -11,21 +20,28 @@ impl Raft {
         self.campaigns.on_peer_call();
     }
 
-    /// Notes that entries, or a piece of entries or of a snapshot, have arrived.
-    pub fn note_replication(&self) {
-        self.replications.fetch_add(1, Ordering::Relaxed);
+    /// Notes that a piece of a large request has arrived.
+    pub fn note_piece(&self, of: Rpc) {
+        let count = match of {
+            Rpc::Snapshot => &self.replications,
+            _ => &self.pieces,
+        };
+        count.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// `None` while this node has something to sync or apply. Otherwise a number that changes when more arrives.
-    pub fn idle_mark(&self) -> Option<u64> {
+    /// `None` while this node has something to sync or apply.
+    pub fn activity(&self) -> Option<Activity> {
         let applied = self.views.borrow().applied();
         if self.log.unfinished_write().is_some() || self.log.state().committed > applied {
             return None;
         }
-        Some(self.replications.load(Ordering::Relaxed))
+        Some(Activity {
+            stored: self.replications.load(Ordering::Relaxed),
+            pieces: self.pieces.load(Ordering::Relaxed),
+        })
     }
 
-    /// How long consensus may take on disks like this node's, by its latest write. Zero if that was not recent.
+    /// How long an election may take on disks like this node's, by its latest vote. Zero once that election has succeeded.
     pub fn disk_allowance(&self) -> Duration {
         self.campaigns.pause()
     }

@@ -99,6 +99,9 @@ pub trait LogStore: Send + Sync + 'static {
     /// Stores the vote; durable before `done(Ok)`.
     fn save_vote(&self, vote: Vote, done: Done);
 
+    /// Changes only [`Vote::committed`] of the stored vote, in memory. A restart forgets that.
+    fn set_vote_committed(&self, committed: bool);
+
     /// Adds entries at the end: readable when this returns, durable when `done(Ok)` is called.
     ///
     /// The indexes must continue the log without a gap; an empty log that was never purged may begin

@@ -232,6 +232,12 @@ impl LogStore for SegmentLog {
         });
     }
 
+    fn set_vote_committed(&self, committed: bool) {
+        if let Some(vote) = &mut self.shared.lock().vote {
+            vote.committed = committed;
+        }
+    }
+
     fn append(&self, entries: Vec<LogEntry>, done: Done) {
         self.call(self.shared.lock_with_room(), done, |core| {
             let ticket = core.index.append(&entries)?;

@@ -155,7 +155,7 @@ impl Channel {
         self.published.borrow().runs_out(now)
     }
 
-    /// Has every stream look for a proposal.
+    /// Has every stream look for a proposal or a dismissal.
     pub(super) fn wake(&self) {
         self.published.send_modify(|_| {});
     }

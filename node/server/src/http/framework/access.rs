@@ -69,7 +69,10 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         )));
     }
     // Only writes and reviews take a large body, and a viewer may only ask for a review.
-    let is_for_editors = call.route.body.is_some_and(|body| body.max > USUAL_LEN_MAX)
+    let is_for_editors = call
+        .route
+        .body
+        .is_some_and(|body| body.max > USUAL_LEN_MAX && !body.is_incident)
         && !matches!(permission, Permission::Read | Permission::Relay);
     match allows(&caller, call.route, named_environment(call)) {
         true if is_for_editors

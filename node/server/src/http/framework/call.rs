@@ -317,7 +317,7 @@ fn check(kind: ParamKind, text: &str) -> Result<(), String> {
         ParamKind::Text { max } if text.len() > max => {
             Err(format!("is longer than the {max} bytes allowed"))
         }
-        ParamKind::Text { .. } => Ok(()),
+        ParamKind::Text { .. } | ParamKind::AnyText => Ok(()),
         ParamKind::Version => version(text).map(drop),
         ParamKind::Integer { min, max } => whole_number(text, min, max).map(drop),
         ParamKind::Duration { max } => parse::duration(text, max).map(drop),

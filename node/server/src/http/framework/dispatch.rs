@@ -334,6 +334,7 @@ mod tests {
             tag: "test",
             summary: "test",
             body: Some(route::Body {
+                is_incident: false,
                 schema: "Test",
                 max: 10,
             }),

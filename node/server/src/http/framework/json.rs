@@ -20,7 +20,8 @@ pub(crate) fn compact(body: &[u8]) -> Result<String, Problem> {
     read(body).map(|CompactJson(text)| text)
 }
 
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+/// Parses a body into a type, without a tree of all its values.
+pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     // A file may be sent as it was saved. The parser locates bytes that do not decode.
     let decoded = decode_text(body);
     serde_json::from_slice(decoded.as_deref().map_or(body, str::as_bytes)).map_err(|error| {

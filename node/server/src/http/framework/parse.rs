@@ -39,10 +39,16 @@ pub(crate) fn query_pairs(query: &str) -> Result<Vec<(String, String)>, String> 
     parts
         .map(|part| {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            Ok((
-                percent_decoded(&name.replace('+', " "))?,
-                percent_decoded(&value.replace('+', " "))?,
-            ))
+            let name = percent_decoded(&name.replace('+', " "))?;
+            let value = value.replace('+', " ");
+            // A reason identifies nothing, so a wrong escape in it must not refuse a kill switch.
+            let value = match name.as_str() {
+                "reason" => percent_encoding::percent_decode_str(&value)
+                    .decode_utf8_lossy()
+                    .into_owned(),
+                _ => percent_decoded(&value)?,
+            };
+            Ok((name, value))
         })
         .collect()
 }

@@ -76,10 +76,19 @@ pub(crate) type Handler = fn(Call) -> BoxFuture<'static, Result<Answer, Problem>
 /// What a query parameter holds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ParamKind {
-    Text { max: usize },
+    Text {
+        max: usize,
+    },
+    /// The handler cleans it.
+    AnyText,
     Version,
-    Integer { min: u64, max: u64 },
-    Duration { max: Duration },
+    Integer {
+        min: u64,
+        max: u64,
+    },
+    Duration {
+        max: Duration,
+    },
     Word(&'static [&'static str]),
 }
 
@@ -123,6 +132,8 @@ pub(crate) struct Body {
     pub(crate) schema: &'static str,
     /// Its length at most, in bytes.
     pub(crate) max: usize,
+    /// Whether it grows with an outage. Then whoever may call the route may fill it, with any number of values.
+    pub(crate) is_incident: bool,
 }
 
 /// What a successful answer is.
@@ -179,6 +190,15 @@ impl Route {
             body.max = max;
         }
         self
+    }
+
+    /// The same row, whose body describes an incident of any size.
+    pub(crate) const fn for_incidents(mut self) -> Route {
+        if let Some(body) = &mut self.body {
+            body.is_incident = true;
+        }
+        // About 45,000 alerts.
+        self.body_max(32 << 20)
     }
 
     /// The same row, whose JSON response has an entity tag or has none.

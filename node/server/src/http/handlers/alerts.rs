@@ -12,7 +12,6 @@ use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{AlertFiring, AlertRecord};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::preview::invalid;
 use super::write;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -25,8 +24,7 @@ const FLAG_LABEL: &str = "pennon_flag";
 const WITHOUT_DATA: [&str; 2] = ["DatasourceNoData", "DatasourceError"];
 
 pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
-    let notification: api::AlertNotification =
-        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
+    let notification: api::AlertNotification = json::read(&call.body)?;
     let read = read::environment(&call, Consistency::Stale, None).await?;
     let alerts = &notification.alerts;
     let mut items = Vec::from_iter(alerts.iter().map(screen));
@@ -147,7 +145,7 @@ async fn disable(
     // New ones first. One more than a record lists is enough, because it then counts all older ones as handled.
     firings.sort_by_key(|(firing, _)| (record.has(firing), std::cmp::Reverse(firing.started_ms)));
     firings.truncate(AlertRecord::FIRINGS_MAX + 1);
-    let reason = firings.first().map(|(_, alert)| reason(alert));
+    let reason = firings.first().and_then(|(_, alert)| reason(alert));
     let mut origin = Origin::new(&write::origin(call)?.actor, reason.as_deref());
     origin.alerts = Some(firings.into_iter().map(|(firing, _)| firing).collect());
     let write = RequestedWrite::new(policy.clone(), Operation::Enable(false), Expected::Any);
@@ -155,7 +153,7 @@ async fn disable(
     Ok(off_value(&*call.core()?.view(), &policy, true))
 }
 
-fn reason(alert: &NotifiedAlert) -> String {
+fn reason(alert: &NotifiedAlert) -> Option<String> {
     let mut reason = format!("alert {}", name(alert));
     if let Some(summary) = alert
         .annotations
@@ -164,8 +162,7 @@ fn reason(alert: &NotifiedAlert) -> String {
     {
         reason = format!("{reason}: {summary}");
     }
-    reason.truncate(reason.floor_char_boundary(write::REASON_LEN_MAX));
-    reason.replace(char::is_control, " ")
+    api::clean_reason(&reason)
 }
 
 /// Senders do not show the response. So what had no effect is logged, and an unknown flag is also a mistake that `doctor` names.
@@ -179,7 +176,7 @@ fn report(
     if truncated > 0 {
         tracing::warn!(
             truncated,
-            "a notification leaves out alerts, whose flags are not disabled; raise max_alerts"
+            "a notification leaves out alerts, whose flags are not disabled; remove max_alerts"
         );
     }
     let unheeded = items.iter().filter(|item| item.detail.is_some());

@@ -3,9 +3,10 @@
 //! Live means that the process answers. Ready means that a load balancer may send what it asks
 //! about: writes need a leader, and disk space; evaluations and streams need a proof of freshness, and go on
 //! without either until that proof is older than the staleness bound and a grace (I5). OFREP goes on at
-//! any age, unless another node is fresh.
+//! any age. A node that [lags](lag) is ready for nothing while another is fresh.
 
 pub(crate) mod fresh_nodes;
+pub(super) mod lag;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,24 +100,13 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     if purpose == "write" {
         reasons.extend(core.shortage().map(|shortage| shortage.to_string()));
     }
-    if let Some(stale) = stale(&core.plane, fresh_at, &view) {
-        if purpose != "ofrep" || view.environments().next().is_none() {
-            reasons.push(stale);
-        } else if let Some(name) = fresh_member(app, &core) {
-            // An old state is better than none, but not better than the current one from another node.
-            reasons.extend([stale, format!("{name} is fresh")]);
-        }
+    if purpose != "ofrep" || view.environments().next().is_none() {
+        reasons.extend(stale(&core.plane, fresh_at, &view));
     }
+    // An old state is better than none, but not better than the current one from another node.
+    reasons.extend(lag::behind(app, &core.plane));
     let on = Some((core, view, fresh_at));
     Looked { reasons, on }
-}
-
-/// Another member that is fresh, going by its peer port or its API.
-fn fresh_member(app: &App, core: &Core) -> Option<String> {
-    let probes = core.probes.borrow();
-    let peer = probes.iter().find(|probe| probe.is_fresh());
-    peer.map(|probe| probe.member.member.name.clone())
-        .or_else(|| app.fresh_node.name())
 }
 
 /// A node that hears a leader and is still catching up is in no outage, and neither is one whose peers have a quorum.
@@ -128,7 +118,7 @@ fn is_in_outage(app: &App, core: &Core) -> bool {
         .raft
         .heard()
         .is_none_or(|at| at.elapsed() >= OUTAGE_MIN);
-    unproved >= OUTAGE_MIN && is_unheard && fresh_member(app, core).is_none()
+    unproved >= OUTAGE_MIN && is_unheard && app.fresh_node.ahead_of(&core.plane).is_none()
 }
 
 /// Says whether the node should get traffic, and why not.

@@ -77,10 +77,10 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
         let why = "the file or the configuration changed after the preview; nothing was imported; preview it again";
         return Err(Problem::new(Slug::StateMoved, why));
     }
-    // Checks the caller's own reason, before it is replaced.
+    // An override needs the caller's own reason, which is replaced below.
     write::origin(&call)?;
-    let given = call.param("reason").or(call.header("Pennon-Reason")?);
-    let [switch_reason, reason] = reasons.map(|start| match given {
+    let given = write::given_reason(&call);
+    let [switch_reason, reason] = reasons.map(|start| match &given {
         Some(given) => format!("{start}: {given}"),
         None => start,
     });

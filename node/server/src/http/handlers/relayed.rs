@@ -150,16 +150,13 @@ pub(crate) fn obstacles(app: &App, purpose: &str) -> Vec<String> {
     }
     match purpose {
         "write" => reasons.push("a relay takes no writes".into()),
-        "evaluate" | "stream" => {
-            if let Some(stale) = health::stale(plane, plane.fresh_at(), &plane.view()) {
-                reasons.extend([stale, app.waits_for()]);
+        "evaluate" | "stream" | "ofrep" => {
+            let mut lag = health::lag::behind(app, plane);
+            if purpose != "ofrep" {
+                lag = lag.or_else(|| health::stale(plane, plane.fresh_at(), &plane.view()));
             }
-        }
-        "ofrep" => {
-            if let Some(stale) = health::stale(plane, plane.fresh_at(), &plane.view())
-                && let Some(name) = app.fresh_node.name()
-            {
-                reasons.extend([stale, format!("{name} is fresh"), app.waits_for()]);
+            if let Some(lag) = lag {
+                reasons.extend([lag, app.waits_for()]);
             }
         }
         _ => {}

@@ -113,6 +113,8 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
             _ = async { views.wait_for(lacks).await.is_ok() } => {}
             _ = async { wants.wait_for(is_news).await.is_ok() } => {}
             () = core.draining().cancelled() => {}
+            // The relay learns at once that this node lags, and turns to another.
+            () = core.plane.hub.next_dismissal() => {}
             () = sleep_until(deadline) => {}
         }
     }

@@ -38,8 +38,6 @@ const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The longest Idempotency-Key, in bytes.
 pub(crate) const KEY_LEN_MAX: usize = 255;
-/// The longest reason, in bytes.
-pub(crate) const REASON_LEN_MAX: usize = 1_000;
 /// The longest name of who writes, in bytes.
 pub(crate) const ACTOR_LEN_MAX: usize = 255;
 
@@ -463,26 +461,29 @@ async fn current(
 
 const FROM_FILES: &str = "Pennon-From-Files";
 
+/// The caller's reason, cleaned.
+pub(super) fn given_reason(call: &Call) -> Option<String> {
+    let header = call.headers().get("Pennon-Reason");
+    let header = header.map(|value| String::from_utf8_lossy(value.as_bytes()));
+    api::clean_reason(call.param("reason").or(header.as_deref())?)
+}
+
 /// Who writes, under which request id, and why.
 pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
     let actor = call.header("Pennon-Actor")?;
     if let Some(actor) = actor {
         check_text("Pennon-Actor", actor, ACTOR_LEN_MAX)?;
     }
-    let header = call.header("Pennon-Reason")?;
-    let reason = call.param("reason").or(header);
-    if let Some(reason) = reason {
-        check_text("reason", reason, REASON_LEN_MAX)?;
-    }
+    let reason = given_reason(call);
     if reason.is_none() && is_override(call) {
         return Err(Problem::parameter("reason", "is required for an override"));
     }
     let mut reason = match (reason, call.remark.get()) {
         (Some(reason), Some(remark)) => Some(format!("{reason}; {remark}")),
-        (reason, remark) => reason.map(String::from).or(remark.cloned()),
+        (reason, remark) => reason.or(remark.cloned()),
     };
     if let Some(reason) = &mut reason {
-        reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
+        reason.truncate(reason.floor_char_boundary(api::REASON_LEN_MAX));
         reason.extend(is_override(call).then_some(" (approval override)"));
     }
     let mut origin = Origin::new(&name_of(&call.caller, actor)?, reason.as_deref());

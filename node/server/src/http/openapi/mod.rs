@@ -298,6 +298,7 @@ fn path_parameter(name: &str) -> Value {
 fn query_parameter(param: &Param) -> Value {
     let schema = match param.kind {
         ParamKind::Text { max } => json!({ "type": "string", "minLength": 1, "maxLength": max }),
+        ParamKind::AnyText => json!({ "type": "string" }),
         ParamKind::Version => reference("Version"),
         ParamKind::Integer { min, max } => {
             json!({ "type": "integer", "minimum": min, "maximum": max })

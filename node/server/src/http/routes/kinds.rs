@@ -72,6 +72,7 @@ pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
     ));
     let put = writing(Route {
         body: Some(Body {
+            is_incident: false,
             schema: spec.schema,
             max: spec.value_len_max,
         }),

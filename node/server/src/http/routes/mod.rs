@@ -102,6 +102,7 @@ static OTHER_ROUTES: &[Route] = &[
             "Disable the flags of firing alerts, as the webhook of Alertmanager or Grafana.",
             |call| Box::pin(super::handlers::alerts::post(call)),
         )
+        .for_incidents()
         .etag(false)
     },
     Route {

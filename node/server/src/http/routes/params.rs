@@ -215,10 +215,8 @@ const WRITE_TIMEOUT: Param = param(
 );
 const REASON: Param = param(
     "reason",
-    ParamKind::Text {
-        max: write::REASON_LEN_MAX,
-    },
-    "The reason recorded in the history. Same as Pennon-Reason.",
+    ParamKind::AnyText,
+    "The reason recorded in the history, on one line and cut to 1,000 bytes. Same as Pennon-Reason.",
 );
 
 pub(super) const ACTION: &[Param] = &[WRITE_TIMEOUT, REASON];

@@ -127,6 +127,7 @@ pub(super) const fn node(spec: Spec, summary: &'static str, handler: Handler) ->
             false => Some(Body {
                 schema: spec.body,
                 max: MIB,
+                is_incident: false,
             }),
         },
         query: &[],

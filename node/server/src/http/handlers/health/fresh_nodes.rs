@@ -1,104 +1,162 @@
-//! How a stale node or relay tells its own fault from an outage of the whole cluster: it looks for a fresh node.
+//! How a node or relay that lags tells its own fault from an outage of the whole cluster: it looks for a fresh node.
 //!
-//! It asks the public `/readyz`, because the connections for replication may be exactly what is broken. The requests
+//! It asks the public `/readyz` too, because the connections for replication may be exactly what is broken. The requests
 //! run in the background, so a readiness probe never waits for them.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use http::{HeaderMap, Method};
 use pennon_client::admin::Admin;
 use pennon_client::{Connecting, Connector, Endpoint, Io};
-use pennon_cluster::net::Connect;
+use pennon_cluster::net::{BoxFuture, Connect};
 use pennon_evaluator::wire::HEADER_CLUSTER;
+use pennon_raft_store::raft::MemberStatus;
 use tokio::time::{Instant, sleep};
 
-use super::stale;
+use super::lag::{self, Dismissals, Lag};
+use crate::broken::Broken;
 use crate::core::Core;
 use crate::http::App;
+use crate::plane::DataPlane;
 
-/// Needs no token, and depends only on that node's own freshness, so two stale nodes cannot affect each other.
+/// Needs no token. The freshest node always passes it, so two nodes that lag cannot hide it from each other.
 const PROBE_PATH: &str = "/readyz?for=stream";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-const ROUND_PAUSE: Duration = Duration::from_secs(1);
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// A process begins to ask this long before it lags, so that it has the answers then.
+const ASKS_AHEAD: Duration = Duration::from_millis(300);
+/// The time between two rounds is this part of the proof's age: short while an election may end, and long in an outage.
+const ROUNDS_PER_AGE: u32 = 10;
+const ROUND_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// In an outage every member asks, so a large cluster is asked in turns.
-const NODES_PER_ROUND: usize = 8;
-/// Longer than two rounds, so that one lost response does not change readiness.
-const SIGHTING_MAX: Duration = Duration::from_secs(7);
-/// In an outage, nodes turn stale at slightly different times. A smaller lead than this proves nothing.
-const LEAD_MIN: Duration = Duration::from_secs(3);
+const PROBES_PER_ROUND: usize = 16;
+/// Another node counts as fresh until its proof is this old. One lost response does not change readiness.
+const FRESH_MAX: Duration = Duration::from_secs(4);
+/// In an outage, the last proofs of the nodes differ by up to half a second. A smaller lead than this proves nothing.
+const LEAD_MIN: Duration = Duration::from_secs(1);
 
-/// The last node that was found fresh while this process was stale.
+/// What another node said of itself.
+struct Sighting {
+    name: String,
+    staleness: Duration,
+}
+
+type Probe = BoxFuture<'static, Option<Sighting>>;
+
+/// The freshest node that was found, and the time of its proof on this process's monotonic clock.
 #[derive(Default)]
-pub(crate) struct FreshNode(Mutex<Option<(String, Instant)>>);
+pub(crate) struct FreshNode(Mutex<Option<(String, Duration)>>);
 
 impl FreshNode {
-    /// Its name, if it was found lately.
-    pub(crate) fn name(&self) -> Option<String> {
-        let sighting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (name, at) = sighting.as_ref()?;
-        (at.elapsed() < SIGHTING_MAX).then(|| name.clone())
+    /// Its name, if it is still fresh, and clearly ahead of this process.
+    pub(crate) fn ahead_of(&self, plane: &DataPlane) -> Option<String> {
+        let found = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (name, fresh_at) = found.as_ref()?;
+        let is_ahead = plane
+            .fresh_at()
+            .is_none_or(|own| own + LEAD_MIN <= *fresh_at);
+        if !is_ahead || plane.now() >= *fresh_at + FRESH_MAX {
+            return None;
+        }
+        Some(name.clone())
     }
 
-    fn note(&self, name: String) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((name, Instant::now()));
+    fn note(&self, sighting: Sighting, asked_at: Duration) {
+        // It answered after it was asked, so its proof is no older than this.
+        let Some(fresh_at) = asked_at.checked_sub(sighting.staleness) else {
+            return;
+        };
+        let mut found = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if found.as_ref().is_none_or(|(_, known)| *known < fresh_at) {
+            *found = Some((sighting.name, fresh_at));
+        }
     }
 }
 
-/// Looks among the other members while this node is stale. Never returns.
+/// Looks among the other members while this node lags. Never returns.
 pub(crate) async fn watch_members(app: Arc<App>, core: Arc<Core>, connect: Arc<dyn Connect>) {
     let connector: Arc<dyn Connector> = Arc::new(MemberConnector(connect));
-    let members = || {
+    let probes = || {
+        let mut probes = Vec::<Probe>::new();
         let members = core.raft.status().members;
-        let others = members.iter().filter(|one| one.id != core.node());
-        // The connector adds TLS where it is used.
-        let urls = others.map(|one| format!("http://{}", one.member.api));
-        // No client can use a member whose address is not valid in a URL either.
-        let clients = urls.filter_map(|url| Admin::new([url], None, connector.clone()).ok());
-        clients.collect()
+        for member in members.into_iter().filter(|one| one.id != core.node()) {
+            // The connector adds TLS where it is used.
+            let url = format!("http://{}", member.member.api);
+            // No client can use a member whose address is not valid in a URL either.
+            if let Ok(node) = Admin::new([url], None, connector.clone()) {
+                // Another cluster may have taken over a member's address.
+                probes.push(Box::pin(ask(node, Some(core.cluster().to_string()))));
+            }
+            probes.push(Box::pin(ask_peer(core.clone(), member)));
+        }
+        probes
     };
-    // Another cluster may have taken over a member's address.
-    watch(&app, members, Some(core.cluster().to_string())).await;
+    watch(&app, probes).await;
 }
 
-/// Looks among a relay's nodes while it is stale. Never returns.
+/// Looks among a relay's nodes while it lags. Never returns.
 pub(crate) async fn watch_upstream(app: &App, nodes: Vec<Admin>) {
     // Its URLs define the cluster, whose id changes with a recovery.
-    watch(app, || nodes.clone(), None).await;
+    let probe = |node: &Admin| Box::pin(ask(node.clone(), None)) as Probe;
+    watch(app, || nodes.iter().map(probe).collect()).await;
 }
 
-async fn watch(app: &App, nodes: impl Fn() -> Vec<Admin>, cluster: Option<String>) {
+async fn watch(app: &App, probes: impl Fn() -> Vec<Probe>) {
+    let mut dismissals = Dismissals::default();
+    let mut open = FuturesUnordered::new();
+    let mut next_round = Duration::ZERO;
     let mut asked = 0_usize;
     loop {
-        sleep(ROUND_PAUSE).await;
+        tokio::select! {
+            biased;
+            Some((answer, asked_at)) = open.next() => {
+                if let Some(sighting) = answer {
+                    app.fresh_node.note(sighting, asked_at);
+                }
+            }
+            () = sleep(LOOK_INTERVAL) => {}
+        }
         let Some(plane) = app.plane() else {
             continue;
         };
-        if stale(plane, plane.fresh_at(), &plane.view()).is_none() {
-            continue;
-        }
-        let mut nodes = nodes();
-        let first = asked.checked_rem(nodes.len()).unwrap_or(0);
-        nodes.rotate_left(first);
-        nodes.truncate(NODES_PER_ROUND);
-        asked = first + nodes.len();
-        let own_staleness = plane.staleness();
-        let probes = nodes.into_iter().map(|node| async {
-            if let Some(name) = ask(node, own_staleness, cluster.as_deref()).await {
-                app.fresh_node.note(name);
+        let now = plane.now();
+        let age = lag::age(plane);
+        if age + ASKS_AHEAD >= lag::sound_age_max(app) && now >= next_round {
+            next_round = now + ROUND_PAUSE_MAX.min(age / ROUNDS_PER_AGE);
+            let mut round = probes();
+            let first = asked.checked_rem(round.len()).unwrap_or(0);
+            round.rotate_left(first);
+            round.truncate(PROBES_PER_ROUND);
+            asked = first + round.len();
+            // A node that hangs must not hold up the next round.
+            for probe in round {
+                open.push(async move { (probe.await, now) });
             }
-        });
-        join_all(probes).await;
+        }
+        let lag = Lag {
+            excess: lag::excess(app, plane),
+            has_fresher_node: app.fresh_node.ahead_of(plane).is_some(),
+            streams: plane.hub.streams(),
+        };
+        if dismissals.are_due(lag, now) && !Broken::KeepsClients.is(plane.broken) {
+            plane.hub.dismiss();
+        }
     }
 }
 
-/// The node's name, if it is fresh and clearly ahead of this process.
-async fn ask(
-    node: Admin,
-    own_staleness: Option<Duration>,
-    cluster: Option<&str>,
-) -> Option<String> {
+async fn ask_peer(core: Arc<Core>, member: MemberStatus) -> Option<Sighting> {
+    let deadline = Instant::now() + PROBE_TIMEOUT;
+    let status = core.membership.peers.status(&member, deadline).await?;
+    Some(Sighting {
+        name: member.member.name,
+        staleness: Duration::from_millis(status.staleness_ms?),
+    })
+}
+
+async fn ask(node: Admin, cluster: Option<String>) -> Option<Sighting> {
     let node = node.with_timeout(PROBE_TIMEOUT).with_attempts_max(1);
     let response = node.request(Method::GET, PROBE_PATH, HeaderMap::new(), None);
     // Failures are normal in an outage, and leave this process ready.
@@ -106,14 +164,13 @@ async fn ask(
         .await
         .inspect_err(|why| tracing::debug!(%why, "a node is not ready or not reachable"))
         .ok()?;
-    if cluster.is_some_and(|own| response.header(HEADER_CLUSTER) != Some(own)) {
+    if cluster.is_some_and(|own| response.header(HEADER_CLUSTER) != Some(&own)) {
         return None;
     }
-    let staleness = response.staleness()?;
-    if own_staleness.is_some_and(|own| own < staleness.saturating_add(LEAD_MIN)) {
-        return None;
-    }
-    Some(response.node()?.to_owned())
+    Some(Sighting {
+        name: response.node()?.to_owned(),
+        staleness: response.staleness()?,
+    })
 }
 
 /// Lets the admin client use the node's way to the members' API.

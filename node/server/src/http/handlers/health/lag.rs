@@ -20,13 +20,17 @@ const INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Clients that have nowhere else to go come back. This keeps them to 500 connections a second.
 const INTERVAL_PER_STREAM: Duration = Duration::from_millis(2);
 
-/// By how much this process's proof is older than that of a sound one can be.
-pub(super) fn excess(app: &App, plane: &DataPlane) -> Option<Duration> {
-    let sound = match app.upstream {
+/// With an older proof, this process lags.
+pub(super) fn sound_age_max(app: &App) -> Duration {
+    match app.upstream {
         Some(_) => LAGS_AFTER + RELAY_ALLOWANCE,
         None => LAGS_AFTER,
-    };
-    age(plane).checked_sub(sound)
+    }
+}
+
+/// For how long this process has lagged.
+pub(super) fn excess(app: &App, plane: &DataPlane) -> Option<Duration> {
+    age(plane).checked_sub(sound_age_max(app))
 }
 
 /// The age of the proof, or the time since the start without one.
