@@ -150,6 +150,16 @@ pub fn events(all: &[(&str, EventStatus)]) -> Vec<Finding> {
     )
 }
 
+/// The step of a rollout that subjects get now.
+fn served_step(view: &Machine, change: &PendingChange) -> Option<String> {
+    change.started_rollout()?;
+    let policy = crate::stored::policy(view, &change.objects().next()?)?;
+    if !policy.enabled {
+        return None;
+    }
+    change.step_name()
+}
+
 /// The pending changes that do not go ahead by themselves. A lapsed one gets the command that repeats it.
 pub fn releases(
     view: &Machine,
@@ -168,6 +178,12 @@ pub fn releases(
             Obstacle::Blind => (
                 Severity::Bad,
                 format!("Repair the guard's source, or: pennon pending cancel {key}"),
+            ),
+            Obstacle::Suspended if let Some(step) = served_step(view, change) => (
+                Severity::Warning,
+                format!(
+                    "It stays at {step}, and its flag is on. Cancel it, or: pennon pending resume {key}"
+                ),
             ),
             Obstacle::Suspended => (
                 Severity::Warning,

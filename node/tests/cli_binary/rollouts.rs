@@ -165,6 +165,32 @@ fn an_undo_whose_cancellation_brings_back_a_kill_switch_leaves_the_flag_off() {
 }
 
 #[test]
+fn an_enable_does_not_launch_a_new_flag_before_its_scheduled_rollout() {
+    let node = node();
+    node.run("flag create new").exits(0);
+    node.run("rollout start new -e a --steps 30,100 --every 1h --at +1d")
+        .exits(0);
+    node.run("flag enable new -e a")
+        .complains_or_prints("would give it to everyone before rollout a-");
+    assert!(node.run("policy get new -e a").out.is_empty());
+    node.run("flag rollout new on=0 -e a").exits(0);
+    node.run("flag enable new -e a").exits(0);
+}
+
+#[test]
+fn an_undo_of_a_period_says_that_only_the_steps_stay() {
+    let node = node();
+    start(&node, "--rule pilot --steps 20,50,100");
+    let since = version(&node);
+    node.run("rollout advance f -e a").exits(0);
+    node.run_with("rule add f -e a --serve on --when", &["country in AT"])
+        .exits(0);
+    node.run(&format!("undo --since {since} -e a --yes"))
+        .complains_or_prints("the steps of rollout a-");
+    assert!(!stored(&node).to_string().contains("AT"));
+}
+
+#[test]
 fn a_range_whose_length_is_unknown_starts_no_rollout() {
     let node = node();
     let line = "rollout start f -e a --steps 50,100 --every 1s --guard-max 1 --guard-query";

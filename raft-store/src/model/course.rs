@@ -50,7 +50,12 @@ pub(crate) fn prepare(
                 .ok_or_else(|| Fault::new("/rule", format!("the policy has no rule {name:?}")))?,
         ),
         (Some(policy), None) => policy.rules.iter().position(is_general_split),
-        (None, Some(_)) => return Err(Fault::new("/rule", "the flag is off; enable it first")),
+        (None, Some(_)) => {
+            return Err(Fault::new(
+                "/rule",
+                "the flag is off, so there is no rule to continue from; set what the rule and the default serve, and enable it first",
+            ));
+        }
         (None, None) => None,
     };
     let earlier = policy.iter().flat_map(|policy| &policy.rules);

@@ -15,6 +15,9 @@ pub(super) fn switched(
     object: &ObjectId,
     on: bool,
 ) -> Result<Option<String>, Refusal> {
+    if on {
+        check_launch(machine, object)?;
+    }
     let stored = machine.object(object).map(|found| &*found.value);
     let text = match stored {
         Some(text) if is_enabled(text) == Some(on) => text.to_owned(),
@@ -27,6 +30,29 @@ pub(super) fn switched(
     let adjusted = with_off_variant_for(machine, object, &text, on);
     let text = adjusted.unwrap_or(text);
     Ok((stored != Some(&text)).then_some(text))
+}
+
+/// Enabling a flag whose default nobody has chosen gives it to everyone, which a rollout that waits is there to avoid.
+fn check_launch(machine: &Machine, policy: &ObjectId) -> Result<(), Refusal> {
+    let mut open = machine.pending_on(policy);
+    let Some((key, _)) = open.find(|(_, one)| one.rollout.is_some() && one.step == 0) else {
+        return Ok(());
+    };
+    if let Some(stored) = machine.object(policy) {
+        let placeholder = machine.kill_switch(policy).and_then(|one| one.placeholder);
+        if placeholder != Some(stored.version.get()) {
+            return Ok(());
+        }
+    }
+    let flag = flag_of(machine, policy)?;
+    if flag.on_variant() == flag.control_variant() {
+        return Ok(());
+    }
+    let why = format!(
+        "enabling the {policy} would give it to everyone before rollout {key} starts; \
+         leave that to the rollout, set the default first, or cancel the rollout"
+    );
+    Err(Refusal::WrongState(policy.clone(), why))
 }
 
 /// A disable must not leave a boolean to the caller's default, which may be true. An enable takes that back.

@@ -12,7 +12,7 @@ use pennon_raft_store::plan::{
     Clash, Lifted, Operation, RequestedWrite, clashes, expected_effects, step_writes,
 };
 use pennon_raft_store::values::{
-    PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp,
+    PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -138,6 +138,16 @@ impl Review<'_> {
             .is_some_and(|shortcut| shortcut.keeps)
     }
 
+    /// The step that was requested, which the rollout may have left since. `None` if the rollout is no longer retained.
+    fn kept_step(&self) -> Option<String> {
+        let shortcut = self.change.shortcut.as_ref()?;
+        let stored = self
+            .view
+            .object(&ObjectId::pending(shortcut.rollout.as_str()))?;
+        let ramp = PendingChange::parse(&stored.value).ok()?.rollout?;
+        ramp.step_name(shortcut.step.checked_sub(1)?)
+    }
+
     /// Why it awaits an approval again.
     fn why_returned(&self) -> Option<&str> {
         let change = self.change;
@@ -164,9 +174,7 @@ impl Review<'_> {
                     )
                 }
                 (_, _, Some(_)) if self.keeps() => {
-                    let mut others = self.view.pending_on(&object);
-                    let step = others.find_map(|(_, other)| other.step_name());
-                    let step = step.unwrap_or("its current percentage".into());
+                    let step = self.kept_step().unwrap_or("its step".into());
                     vec![format!("+ End the rollout, and keep it at {step}")]
                 }
                 (_, _, Some(effect)) => {

@@ -101,8 +101,15 @@ impl Editor {
             Kind::KillSwitch => true,
             kind => !stays.contains(&kind),
         };
+        let is_step = |(change, _): &(Change, _)| change.object.kind() == Kind::Overlay;
+        let has_step = changes.iter().any(is_step);
         changes.retain(|(change, _)| is_undone(&change.object));
         if changes.is_empty() && disables.is_empty() {
+            if has_step {
+                return Err(invalid(
+                    "a step or a rollback of a rollout cannot be undone; start another rollout, or edit the flag",
+                ));
+            }
             return Err(invalid("the history has no such change that can be undone"));
         }
         if changes

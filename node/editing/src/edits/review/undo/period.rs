@@ -183,7 +183,9 @@ impl Editor {
             let policy = object.sibling(Kind::Policy);
             let rollout = managed::rollout(&self.view, &policy);
             if let Some(owner) = rollout.filter(|_| self.is_selected(undo, &policy)) {
-                undo.leave_running(&policy, &owner);
+                let message = format!("the steps of {owner} stay, because it is running");
+                undo.edited.notes.push(note(message));
+                undo.add_command("rollout cancel", &policy);
             }
             return;
         }
@@ -477,10 +479,7 @@ impl PeriodUndo<'_> {
 
     fn leave_running(&mut self, policy: &ObjectId, owner: &Owner) {
         let message = format!("the {policy} has changed, and is left alone: {owner} is running");
-        // The policy and its overlay can both have changed.
-        if self.edited.notes.iter().all(|one| one.message != message) {
-            self.edited.notes.push(note(message));
-        }
+        self.edited.notes.push(note(message));
         match owner {
             Owner::Rollout { .. } => self.add_command("rollout cancel", policy),
             Owner::Experiment { key } => {
