@@ -55,6 +55,8 @@ use crate::usage::Counts;
 
 /// The longest time to reach an endpoint.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
+/// The longest time for each stage of an attempt whose node may be the second one that hangs (I16).
+const HASTE: Duration = Duration::from_secs(1);
 /// The longest pause that a node can ask for.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// The longest pause before another endpoint is tried that may be tried at once.
@@ -470,8 +472,17 @@ impl Session {
         (bound.is_none() || self.polls.are_on()).then(|| bound.unwrap_or_default())
     }
 
+    /// Whether the client has a state, and another node to try. It may be missing a kill switch meanwhile.
+    fn is_in_haste(&self, now: Duration) -> bool {
+        // One stream that is given up early is enough. Several would make a client of a busy cluster poll.
+        self.held.is_some() && !self.polls.has_blocked() && self.endpoints.has_untried(now)
+    }
+
     /// The longest time for a handshake, and for a hello.
     fn patience(&self, now: Duration) -> Duration {
+        if self.is_in_haste(now) {
+            return HASTE;
+        }
         // A node that is silent may hang, so the next one gets its turn early. Once all have failed, they may be
         // overloaded or the link slow, and leaving early would only repeat the work.
         match self.endpoints.has_untried(now) {
@@ -719,7 +730,10 @@ impl Session {
         self.counters.connects += 1;
         self.connected_since = None;
         let attempt = Attempt(self.attempts);
-        let until = now.saturating_add(DIAL_TIME_MAX);
+        let until = match self.is_in_haste(now) {
+            true => now.saturating_add(HASTE),
+            false => now.saturating_add(DIAL_TIME_MAX),
+        };
         let held = self.held.as_ref();
         let since = held.map(|held| held.snapshot.version());
         let since = since.filter(|_| !self.full_wanted && self.is_known()); // I6

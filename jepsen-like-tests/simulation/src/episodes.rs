@@ -171,6 +171,11 @@ impl Parameters {
             Disks::SlowOnce => fail_ms + SLOW_ONCE_MS,
             _ => fail_ms,
         };
+        if matches!(scenario.disks, Disks::SlowOnce) {
+            // A new segment or a purge would add slow syncs of its own.
+            self.segment_bytes = self.segment_bytes.max(1 << 20);
+            self.raft.snapshot_every = RaftOptions::default().snapshot_every;
+        }
         if sync_ms >= 1_000 {
             // Each new segment takes several syncs. With a thousandth of the real size, the workload alone would
             // then exceed what the log can take.

@@ -72,8 +72,13 @@ pub fn check(events: &[Event]) -> Verdict<Rule> {
 fn check_fault(fault: &LastingFault, complaints: &mut Complaints<Rule>) {
     let bound = bound_ms(fault.sync_ms) * MILLISECOND;
     if let Some((sent, waited)) = longest_wait(fault).filter(|(_, waited)| *waited > bound) {
+        let mut sent_by_then = fault.kill_switches.iter().filter(|one| one.sent <= sent);
+        let acknowledged = match sent_by_then.next_back().and_then(|one| one.acknowledged) {
+            Some(at) => format!("acknowledged at {} ms", at / MILLISECOND),
+            None => "never acknowledged".to_owned(),
+        };
         let what = format!(
-            "during {}, the kill switch of {} ms waited {} ms; the bound is {} ms",
+            "during {}, the kill switch of {} ms ({acknowledged}) waited {} ms; the bound is {} ms",
             fault.what,
             sent / MILLISECOND,
             waited / MILLISECOND,

@@ -73,6 +73,11 @@ impl Polls {
         self.mode == Polling::Only || self.probing || self.again.is_some()
     }
 
+    /// Whether the last stream brought nothing.
+    pub(super) fn has_blocked(&self) -> bool {
+        self.blocked > 0
+    }
+
     /// Whether a stream is tried right after each poll.
     pub(super) fn are_probing(&self) -> bool {
         self.probing

@@ -16,6 +16,8 @@ const Never = time.Duration(math.MaxInt64)
 
 const (
 	dialTimeMax = 3 * time.Second
+	// haste is the longest time for each stage of an attempt whose node may be the second one that hangs.
+	haste = time.Second
 	// moveTimeMax is the longest pause before another endpoint that may be tried at once.
 	moveTimeMax = 100 * time.Millisecond
 )
@@ -256,8 +258,17 @@ func (s *Session) onTick(now time.Duration) []Effect {
 	}
 }
 
+// isInHaste reports whether the client has a state, and another node to try. It may be missing a kill switch meanwhile.
+func (s *Session) isInHaste(now time.Duration) bool {
+	// One stream that is given up early is enough. Several would make a client of a busy cluster poll.
+	return s.held != nil && s.polls.blocked == 0 && s.endpoints.hasUntried(now)
+}
+
 // patience is the longest time for a handshake, and for a hello.
 func (s *Session) patience(now time.Duration) time.Duration {
+	if s.isInHaste(now) {
+		return haste
+	}
 	// A node that is silent may hang, so the next one gets its turn early. Once all have failed, they may be
 	// overloaded or the link slow, and leaving early would only repeat the work.
 	if s.endpoints.hasUntried(now) {
@@ -320,6 +331,9 @@ func (s *Session) connect(now time.Duration) Effect {
 		s.receipts.close()
 	}
 	s.phase, s.began, s.until, s.reached, s.hasOldToken = dialing, now, now+dialTimeMax, false, false
+	if s.isInHaste(now) {
+		s.until = now + haste
+	}
 	return s.request
 }
 

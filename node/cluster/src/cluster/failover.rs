@@ -13,7 +13,8 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::raft::{MemberStatus, Raft, Role, Status};
 use tokio::sync::watch;
@@ -30,6 +31,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The longest time between two polls, for a voter that stays alone in its opinion.
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// How long a poll goes on once a majority has agreed.
+const STRAGGLER_WAIT: Duration = Duration::from_millis(200);
 
 /// The time between two questions for the leader's stalls, while it reports none.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -258,7 +262,18 @@ impl Failover {
             let judgement = self.peers.judgement(&member.member, term, deadline).await;
             Some((member.id, judgement?))
         });
-        let mut judgements = Vec::from_iter(join_all(answers).await.into_iter().flatten());
+        let mut answers = FuturesUnordered::from_iter(answers);
+        let mut judgements = Vec::new();
+        let mut until = deadline;
+        while let Ok(Some(answer)) = timeout_at(until, answers.next()).await {
+            judgements.extend(answer);
+            let agreeing = 1 + judgements.iter().filter(|(_, one)| one.gone).count();
+            // A voter that hangs must not hold up a majority. One that is only farther away should still count, so
+            // that all voters compute the same order.
+            if agreeing > voters().count() / 2 {
+                until = until.min(Instant::now() + STRAGGLER_WAIT);
+            }
+        }
         judgements.push((status.node, self.judgement(term)));
         let first_id = match cause {
             // All voters must compute the same order, so this cannot change within an upgrade.

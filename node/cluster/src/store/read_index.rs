@@ -258,6 +258,8 @@ impl Rounds {
             self.begun.send_replace(round);
             let began = self.clock.monotonic();
             let started = Instant::now();
+            let mut leaders = self.raft.leaders();
+            leaders.mark_unchanged();
             let proved = tokio::time::timeout(ROUND_MAX, self.round())
                 .await
                 .unwrap_or(false);
@@ -282,6 +284,8 @@ impl Rounds {
                     }
                 }
                 () = tokio::time::sleep_until(due) => {}
+                // Until it has asked a new leader, this node would seem to lag behind those that have.
+                Ok(()) = leaders.changed(), if failures > 0 => {}
             }
         }
     }

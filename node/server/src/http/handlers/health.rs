@@ -118,7 +118,7 @@ fn is_in_outage(app: &App, core: &Core) -> bool {
         .raft
         .heard()
         .is_none_or(|at| at.elapsed() >= OUTAGE_MIN);
-    unproved >= OUTAGE_MIN && is_unheard && app.fresh_node.ahead_of(&core.plane).is_none()
+    unproved >= OUTAGE_MIN && is_unheard && app.fresh_node.name().is_none()
 }
 
 /// Says whether the node should get traffic, and why not.

@@ -13,6 +13,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use futures_util::StreamExt;
@@ -73,10 +74,13 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         read::application(plane, application, left()).await?;
     }
     if let Some(since) = since {
-        plane
-            .at_least(since, left())
-            .await
-            .map_err(|why| Problem::read(&why))?; // I6
+        // A node that lags sends this client away with the others, instead of letting it wait. (I16)
+        let reached = tokio::select! {
+            biased;
+            reached = plane.at_least(since, left()) => reached,
+            () = plane.hub.next_dismissal() => plane.at_least(since, Duration::ZERO).await,
+        };
+        reached.map_err(|why| Problem::read(&why))?; // I6
     }
     let fresh_at = plane.fresh_at();
     let decided = Decided::at(plane.view().version(), fresh_at);

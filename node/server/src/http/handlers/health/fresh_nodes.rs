@@ -3,7 +3,7 @@
 //! It asks the public `/readyz` too, because the connections for replication may be exactly what is broken. The requests
 //! run in the background, so a readiness probe never waits for them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -20,14 +20,13 @@ use super::lag::{self, Dismissals, Lag};
 use crate::broken::Broken;
 use crate::core::Core;
 use crate::http::App;
-use crate::plane::DataPlane;
 
 /// Needs no token. The freshest node always passes it, so two nodes that lag cannot hide it from each other.
 const PROBE_PATH: &str = "/readyz?for=stream";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// A process begins to ask this long before it lags, so that it has the answers then.
-const ASKS_AHEAD: Duration = Duration::from_millis(300);
+const ASKS_AHEAD: Duration = Duration::from_millis(500);
 /// The time between two rounds is this part of the proof's age: short while an election may end, and long in an outage.
 const ROUNDS_PER_AGE: u32 = 10;
 const ROUND_PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -38,6 +37,9 @@ const FRESH_MAX: Duration = Duration::from_secs(4);
 /// In an outage, the last proofs of the nodes differ by up to half a second. A smaller lead than this proves nothing.
 const LEAD_MIN: Duration = Duration::from_secs(1);
 
+/// After an election, one node is fresh a moment before the others. A lead that ends sooner than this is not a fault.
+const LEAD_TIME_MIN: Duration = Duration::from_millis(300);
+
 /// What another node said of itself.
 struct Sighting {
     name: String,
@@ -46,33 +48,53 @@ struct Sighting {
 
 type Probe = BoxFuture<'static, Option<Sighting>>;
 
-/// The freshest node that was found, and the time of its proof on this process's monotonic clock.
+/// The name of a node that is fresh and clearly ahead of this process, as of the latest look.
 #[derive(Default)]
-pub(crate) struct FreshNode(Mutex<Option<(String, Duration)>>);
+pub(crate) struct FreshNode(Mutex<Option<String>>);
 
 impl FreshNode {
-    /// Its name, if it is still fresh, and clearly ahead of this process.
-    pub(crate) fn ahead_of(&self, plane: &DataPlane) -> Option<String> {
-        let found = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (name, fresh_at) = found.as_ref()?;
-        let is_ahead = plane
-            .fresh_at()
-            .is_none_or(|own| own + LEAD_MIN <= *fresh_at);
-        if !is_ahead || plane.now() >= *fresh_at + FRESH_MAX {
-            return None;
-        }
-        Some(name.clone())
+    fn lock(&self) -> MutexGuard<'_, Option<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note(&self, sighting: Sighting, asked_at: Duration) {
+    pub(crate) fn name(&self) -> Option<String> {
+        self.lock().clone()
+    }
+}
+
+/// What the probes have found. Times are on this process's monotonic clock.
+#[derive(Default)]
+struct Sightings {
+    /// The freshest node, and the time of its proof.
+    freshest: Option<(String, Duration)>,
+    ahead_since: Option<Duration>,
+}
+
+impl Sightings {
+    fn note(&mut self, sighting: Sighting, asked_at: Duration) {
         // It answered after it was asked, so its proof is no older than this.
         let Some(fresh_at) = asked_at.checked_sub(sighting.staleness) else {
             return;
         };
-        let mut found = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if found.as_ref().is_none_or(|(_, known)| *known < fresh_at) {
-            *found = Some((sighting.name, fresh_at));
+        let known = self.freshest.as_ref().map(|(_, known)| *known);
+        if known < Some(fresh_at) {
+            self.freshest = Some((sighting.name, fresh_at));
         }
+    }
+
+    /// The node that is ahead of a process whose own proof is of `own`.
+    fn ahead_of(&mut self, own: Option<Duration>, now: Duration) -> Option<String> {
+        let (name, fresh_at) = self.freshest.as_ref()?;
+        let is_ahead = own.is_none_or(|own| own + LEAD_MIN <= *fresh_at);
+        if !is_ahead || now >= *fresh_at + FRESH_MAX {
+            self.ahead_since = None;
+            return None;
+        }
+        let since = *self.ahead_since.get_or_insert(now);
+        if now < since + LEAD_TIME_MIN {
+            return None;
+        }
+        Some(name.clone())
     }
 }
 
@@ -106,6 +128,7 @@ pub(crate) async fn watch_upstream(app: &App, nodes: Vec<Admin>) {
 
 async fn watch(app: &App, probes: impl Fn() -> Vec<Probe>) {
     let mut dismissals = Dismissals::default();
+    let mut sightings = Sightings::default();
     let mut open = FuturesUnordered::new();
     let mut next_round = Duration::ZERO;
     let mut asked = 0_usize;
@@ -114,7 +137,7 @@ async fn watch(app: &App, probes: impl Fn() -> Vec<Probe>) {
             biased;
             Some((answer, asked_at)) = open.next() => {
                 if let Some(sighting) = answer {
-                    app.fresh_node.note(sighting, asked_at);
+                    sightings.note(sighting, asked_at);
                 }
             }
             () = sleep(LOOK_INTERVAL) => {}
@@ -136,9 +159,11 @@ async fn watch(app: &App, probes: impl Fn() -> Vec<Probe>) {
                 open.push(async move { (probe.await, now) });
             }
         }
+        let fresher_node = sightings.ahead_of(plane.fresh_at(), now);
+        app.fresh_node.lock().clone_from(&fresher_node);
         let lag = Lag {
             excess: lag::excess(app, plane),
-            has_fresher_node: app.fresh_node.ahead_of(plane).is_some(),
+            has_fresher_node: fresher_node.is_some(),
             streams: plane.hub.streams(),
         };
         if dismissals.are_due(lag, now) && !Broken::KeepsClients.is(plane.broken) {

@@ -42,7 +42,7 @@ pub(super) fn age(plane: &DataPlane) -> Duration {
 /// Why this process should get no traffic, if it lags while another node is fresh.
 pub(crate) fn behind(app: &App, plane: &DataPlane) -> Option<String> {
     excess(app, plane)?;
-    let name = app.fresh_node.ahead_of(plane)?;
+    let name = app.fresh_node.name()?;
     let ms = age(plane).as_millis();
     Some(format!(
         "it has had no proof of freshness for {ms} ms, and {name} is fresh"

@@ -15,7 +15,11 @@ final class Attempt {
   static final long HELLO_FIRST = 4 * SECOND;
   static final long POLL_MAX = 30 * SECOND;
 
-  private static final long DIAL_MAX = 3 * SECOND;
+  static final long DIAL_MAX = 3 * SECOND;
+
+  /** The longest time for each stage of an attempt whose node may be the second one that hangs. */
+  static final long HASTE = SECOND;
+
   private static final long HELLO_MIN = SECOND;
   private static final long MESSAGE_MAX = 60 * SECOND;
   private static final long SILENCE_LONG = 3_500 * MILLISECOND;
@@ -77,11 +81,11 @@ final class Attempt {
   private long fullAwaitedAt = NEVER;
   private Proof best = Proof.NONE;
 
-  Attempt(long id, boolean isPoll, boolean hasSince, long now) {
+  Attempt(long id, boolean isPoll, boolean hasSince, long dialTime, long now) {
     this.id = id;
     this.isPoll = isPoll;
     this.hasSince = hasSince;
-    opening = new Deadline(now + DIAL_MAX, Late.UNREACHED);
+    opening = new Deadline(now + dialTime, Late.UNREACHED);
   }
 
   /** The time for a hello while polls keep a snapshot with this bound fresh. */

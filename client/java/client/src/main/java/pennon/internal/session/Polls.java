@@ -84,4 +84,9 @@ final class Polls {
   long interval(long bound) {
     return scaled(bound / 3, draws.atLeast(0.75));
   }
+
+  /** Whether the last stream brought nothing. */
+  boolean hasBlocked() {
+    return blocked > 0;
+  }
 }

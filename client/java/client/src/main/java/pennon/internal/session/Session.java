@@ -245,8 +245,17 @@ public final class Session {
     return attempt.hello != null && attempt.hello.clusterId().equals(held().clusterId());
   }
 
+  /** Whether the client has a snapshot, and another node to try. It may be missing a kill switch. */
+  private boolean isInHaste(long now) {
+    // One stream that is given up early is enough. Several would make a busy cluster's client poll.
+    return held() != null && !polls.hasBlocked() && endpoints.hasUntried(now);
+  }
+
   /** The longest time for a handshake, and for a hello. */
   private long patience(long now) {
+    if (isInHaste(now)) {
+      return Attempt.HASTE;
+    }
     // A node that is silent may hang, so the next one gets its turn early. Once all have failed,
     // they may be overloaded or the link slow, and leaving early would only repeat the work.
     return endpoints.hasUntried(now) ? Attempt.HELLO_FIRST : Attempt.HELLO_MAX;
@@ -399,7 +408,8 @@ public final class Session {
     }
     beganAt = now;
     hasOldToken = false;
-    attempt = new Attempt(++attempts, isPoll, since != null, now);
+    long dialTime = isInHaste(now) ? Attempt.HASTE : Attempt.DIAL_MAX;
+    attempt = new Attempt(++attempts, isPoll, since != null, dialTime, now);
     effects.add(
         new Effect.Connect(
             attempts, endpoint(), since, held() == null ? null : held().clusterId(), isPoll));
