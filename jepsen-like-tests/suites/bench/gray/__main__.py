@@ -62,11 +62,11 @@ def print_line(name: str, groups: list[list[str]], title: str) -> None:
 
 
 def main(settings: argparse.Namespace) -> int:
-    tools = ["unshare", "nsenter", "ip", "nft", "strace"]
+    tools = ["unshare", "nsenter", "ip", "nft", "strace", "haproxy"]
     tools += ["etcd", "etcd-client"] * ("etcd" in settings.systems)
     if missing := [tool for tool in tools if not shutil.which(tool)]:
         sys.exit(
-            f"error: {', '.join(missing)} not found; install util-linux, iproute2, nftables, strace and Go"
+            f"error: {', '.join(missing)} not found; install util-linux, iproute2, nftables, strace, haproxy and Go"
         )
     for name in settings.systems:
         print(

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
-from bench.gray.lan import API_PORT, PEER_PORT, Host, cut, nft
+from bench.gray.lan import API_PORT, PEER_PORT, Host, cut, ip, nft
 from bench.gray.systems import System
 from rig.processes import NETWORK_ERRORS, until
 
@@ -63,7 +63,8 @@ class Scene:
         phases[0][0]()
         self.tasks.append(self.pool.submit(repeat))
 
-    def delay(self, host: Host, calls: str, milliseconds: int) -> None:
+    def delay(self, host: Host, calls: str, milliseconds: int) -> subprocess.Popen[bytes]:
+        """Delays system calls until the returned process ends."""
         pid = self.system.nodes[host].process.pid
         line = f"strace -f -qq -o /dev/null -p {pid} -e trace={calls} -e inject={calls}:delay_enter={milliseconds}ms"
         tracer = subprocess.Popen(line.split())
@@ -74,6 +75,7 @@ class Scene:
             return all("TracerPid:\t0\n" not in one.read_text() for one in threads)
 
         until(is_attached)
+        return tracer
 
 
 def unreachable(scene: Scene) -> None:
@@ -83,6 +85,15 @@ def unreachable(scene: Scene) -> None:
 def loses_large_packets(scene: Scene) -> None:
     cut(scene.faulty, scene.others, "meta length > 1400")
     scene.send(lambda: scene.system.write(scene.faulty, secrets.token_hex(10_000), 60))
+
+
+def trickles(scene: Scene) -> None:
+    """Small pieces of a large write pass, as through a cloud gateway with a lower MTU than its hosts."""
+    for host in scene.system.hosts:
+        ip("link set dev lan mtu 9001", prefix=host.enter)
+        ip(f"link set dev {host.name} mtu 9001")
+    cut(scene.faulty, scene.others, "meta length > 8500")
+    scene.send(lambda: scene.system.write(scene.faulty, secrets.token_hex(150_000), 60))
 
 
 def frozen(scene: Scene) -> None:
@@ -113,6 +124,25 @@ def slow_transfer(scene: Scene) -> None:
 def slow_kill(scene: Scene) -> None:
     all_syncs_slow(scene)
     kill(scene)
+
+
+def slow_once(scene: Scene) -> None:
+    tracers = [scene.delay(host, SYNCS, FOR_EVER_MS) for host in scene.others]
+    scene.send(lambda: scene.system.write(scene.faulty, "held", 60))
+    time.sleep(3)
+    pause(scene)
+    for tracer in tracers:
+        tracer.kill()
+
+
+def slow_survivor(scene: Scene) -> None:
+    scene.delay(scene.others[0], SYNCS, 2_000)
+    kill(scene)
+
+
+def two_paused(scene: Scene) -> None:
+    pause(scene)
+    scene.system.nodes[scene.others[0]].process.send_signal(signal.SIGSTOP)
 
 
 def unread_logs(scene: Scene) -> None:
@@ -175,7 +205,10 @@ def star(scene: Scene) -> None:
 
 
 def slow_syncs(milliseconds: int) -> Callable[[Scene], None]:
-    return lambda scene: scene.delay(scene.faulty, SYNCS, milliseconds)
+    def inject(scene: Scene) -> None:
+        scene.delay(scene.faulty, SYNCS, milliseconds)
+
+    return inject
 
 
 def loses_packets(percent: int) -> Callable[[Scene], None]:
@@ -207,6 +240,7 @@ class Row:
     faulty: Literal["leader", "follower"] = "leader"
     is_first_url: bool = False
     voters: int = 3
+    has_balancer: bool = False
 
 
 # fmt: off
@@ -237,5 +271,12 @@ ROWS = {
     "no-files":        Row("The leader has no file descriptors", no_descriptors),
     "lookups":         Row("The leader's name lookups hang", lookups_hang),
     "client-port":     Row("The leader's client port is dead", dead_client_port),
+    "trickle":         Row("The leader's links lose packets above 8,500 bytes, under a large write", trickles),
+    "slow-once":       Row("One sync takes three seconds, and the leader is paused", slow_once),
+    "slow-survivor":   Row("A follower's syncs take two seconds, and the leader is killed", slow_survivor),
+    "two-paused":      Row("Of five voters, the leader and a follower are paused", two_paused, voters=5),
+    "one-url-cut":     Row("One URL, and a follower without a leader", isolate, "follower", has_balancer=True),
+    "one-url-link":    Row("One URL, and the leader and one follower lose their link", lost_link, has_balancer=True),
+    "one-url-paused":  Row("One URL, and a paused leader", pause, has_balancer=True),
 }
 # fmt: on

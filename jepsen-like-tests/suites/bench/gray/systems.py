@@ -53,6 +53,9 @@ def urls(hosts: list[Host]) -> list[str]:
 
 
 class System(ABC):
+    # What a load balancer checks.
+    health_path: str
+
     def __init__(self, folder: Path, hosts: list[Host]) -> None:
         self.folder = folder
         self.hosts = hosts
@@ -106,7 +109,7 @@ class System(ABC):
     def transfer(self, leader: Host, to: Host) -> None: ...
 
     @abstractmethod
-    def disable_command(self, hosts: list[Host], flag: str) -> list[str]:
+    def disable_command(self, targets: list[str], flag: str) -> list[str]:
         """The command that disables a flag. It exits with 0 once that is acknowledged."""
 
     @abstractmethod
@@ -115,6 +118,8 @@ class System(ABC):
 
 
 class Pennon(System):
+    health_path = "/readyz?for=ofrep"
+
     def serve_command(self, host: Host) -> list[str]:
         peers = ",".join(f"{one.name}:{PEER_PORT}" for one in self.hosts)
         line = f"""serve --name {host.name} --insecure --listen {host.api} --join {peers}
@@ -146,8 +151,8 @@ class Pennon(System):
     def transfer(self, leader: Host, to: Host) -> None:
         request(leader, f"/v1/cluster:transfer-leader?to={to.name}", {})
 
-    def disable_command(self, hosts: list[Host], flag: str) -> list[str]:
-        line = f"flag disable {flag} --env live --url {','.join(urls(hosts))}"
+    def disable_command(self, targets: list[str], flag: str) -> list[str]:
+        line = f"flag disable {flag} --env live --url {','.join(targets)}"
         return [PENNON, *line.split()]
 
     def client_command(self) -> list[str]:
@@ -155,6 +160,8 @@ class Pennon(System):
 
 
 class Etcd(System):
+    health_path = "/readyz"
+
     def serve_command(self, host: Host) -> list[str]:
         peers = ",".join(
             f"{one.name}=http://{one.name}:{PEER_PORT}" for one in self.hosts
@@ -186,8 +193,8 @@ class Etcd(System):
         target = self.member(to)["header"]["member_id"]
         request(leader, "/v3/maintenance/transfer-leadership", {"targetID": target})
 
-    def disable_command(self, hosts: list[Host], flag: str) -> list[str]:
-        return ["etcd-client", flag, *urls(hosts)]
+    def disable_command(self, targets: list[str], flag: str) -> list[str]:
+        return ["etcd-client", flag, *targets]
 
     def client_command(self) -> list[str]:
         return ["etcd-client"]

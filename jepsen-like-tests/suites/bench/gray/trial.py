@@ -13,7 +13,7 @@ from pathlib import Path
 from traceback import print_exc
 from typing import Any
 
-from bench.gray import lan
+from bench.gray import balancer, lan
 from bench.gray.faults import ROWS, Scene
 from bench.gray.lan import Host
 from bench.gray.systems import FLAGS, SYSTEMS, System, urls
@@ -42,20 +42,22 @@ class Result:
 
 
 class Client:
-    """A streaming client that has all URLs, and starts at `host`."""
+    """A streaming client that starts at `host`. It has all URLs, or that of a load balancer."""
 
-    def __init__(self, system: System, host: Host) -> None:
+    def __init__(self, system: System, host: Host, targets: list[str]) -> None:
         others = lan.addresses(one for one in system.hosts if one is not host)
-        lan.nft(
-            f"add rule ip faults output ip daddr {others} tcp flags == syn reject with tcp reset"
-        )
+        # A balancer takes the nodes in turn, and this rule would fail its health checks.
+        if len(targets) > 1:
+            lan.nft(
+                f"add rule ip faults output ip daddr {others} tcp flags == syn reject with tcp reset"
+            )
         self.process = subprocess.Popen(
             system.client_command(),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
         )
-        self.call("connect", urls(system.hosts), {"environment": "live"})
+        self.call("connect", targets, {"environment": "live"})
         has_first = self.await_off(FLAGS[0], time.monotonic()) < math.inf
         assert has_first and self.is_enabled(FLAGS[1]), (
             f"the client of {host.name} did not start"
@@ -81,9 +83,9 @@ class Client:
         return math.inf
 
 
-def disable(system: System, hosts: list[Host], flag: str, sent: float) -> float:
+def disable(system: System, targets: list[str], flag: str, sent: float) -> float:
     """Repeats the command until it succeeds, and returns the seconds from `sent` until then."""
-    command = system.disable_command(hosts, flag)
+    command = system.disable_command(targets, flag)
     while (left := sent + NEVER_SECONDS - time.monotonic()) > 0:
         try:
             # With a pipe, the end of the process is noticed without polling.
@@ -103,7 +105,7 @@ def note(text: str) -> None:
 
 
 def send_kill_switches(
-    scene: Scene, order: list[Host], clients: list[Client]
+    scene: Scene, order: list[str], clients: list[Client]
 ) -> tuple[float, float]:
     """Returns the longest time until one was acknowledged, and until a client had one.
 
@@ -144,11 +146,12 @@ def measure(trial: Trial, folder: Path) -> Result:
     for host in hosts:
         system.start(host)
     system.prepare()
-    assert disable(system, hosts, FLAGS[0], time.monotonic()) < math.inf, (
+    targets = [balancer.start(system)] if row.has_balancer else urls(hosts)
+    assert disable(system, targets, FLAGS[0], time.monotonic()) < math.inf, (
         "a kill switch fails without a fault"
     )
     note("starting the clients")
-    clients = [Client(system, host) for host in hosts]
+    clients = [Client(system, host, targets) for host in hosts * (1 + row.has_balancer)]
     # etcd's clients connect to the endpoints that refused them.
     time.sleep(2)
 
@@ -157,7 +160,9 @@ def measure(trial: Trial, folder: Path) -> Result:
     faulty = leader if row.faulty == "leader" else followers[0]
     others = [host for host in hosts if host is not faulty]
     is_first = row.is_first_url or trial.faulty_first
-    order = [faulty, *others] if is_first else [*others, faulty]
+    order = urls([faulty, *others] if is_first else [*others, faulty])
+    if row.has_balancer:
+        order = targets
     scene = Scene(system, faulty, others, trial.sync_ms)
     note(f"{leader.name} leads in term {term}; {faulty.name} gets the fault")
     row.inject(scene)
