@@ -153,8 +153,9 @@ spec:
             failureThreshold: 1800
           readinessProbe:
             httpGet: {scheme: HTTPS, port: api, path: {{ quote .Values.readinessPath }}}
-            periodSeconds: 5
+            periodSeconds: 1
             timeoutSeconds: 3
+            failureThreshold: 2
           livenessProbe:
             httpGet: {scheme: HTTPS, port: api, path: /livez}
             timeoutSeconds: 5

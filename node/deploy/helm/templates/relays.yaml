@@ -79,8 +79,9 @@ spec:
             - {name: api, containerPort: 7400}
           readinessProbe:
             httpGet: {scheme: HTTPS, port: api, path: "/readyz?for=ofrep"}
-            periodSeconds: 5
+            periodSeconds: 1
             timeoutSeconds: 3
+            failureThreshold: 2
           livenessProbe:
             httpGet: {scheme: HTTPS, port: api, path: /livez}
             timeoutSeconds: 5
