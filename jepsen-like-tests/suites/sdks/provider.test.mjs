@@ -406,6 +406,60 @@ test('with initial values, the SDK is ready in the same task', async (t) => {
   );
 });
 
+/** The option `initial` of a page that is rendered now. */
+async function initialAfter(write) {
+  await server.waitFor((await write).version);
+  return `initial: ${server.browserFlags('ada')}`;
+}
+
+test('a cached page does not undo a stored kill switch during an outage', async (t) => {
+  const { open } = await site.visitor(t);
+  const cached = `${STORAGE}, ${await initialAfter(putFlag(FLAG))}`;
+  await disable();
+  const page = await start(await open('/bare'), ADA, STORAGE);
+  await page.evaluate('provider.flush()');
+  site.proxy.set('502');
+
+  await reload(page, ADA, cached);
+  await page.waitForFunction('flags.providerStatus === "STALE"');
+  assert.equal(await page.evaluate('read()'), 'false STALE');
+  await reload(page, ADA, STORAGE);
+  assert.equal(await page.evaluate('read()'), 'false STALE');
+});
+
+for (const [name, context] of [
+  ['its context', ADA],
+  ['another context', { targetingKey: 'bob' }],
+]) {
+  test(`a cached page renders first, and then takes a kill switch stored for ${name}`, async (t) => {
+    const { open } = await site.visitor(t);
+    const cached = `${STORAGE}, ${await initialAfter(putFlag(FLAG))}`;
+    await disable();
+    const page = await start(await open('/bare'), context, STORAGE);
+    await page.evaluate('provider.flush()');
+    site.proxy.set('silent');
+
+    await reload(page, ADA, cached);
+    assert.equal(await page.evaluate('read()'), 'true STATIC');
+    // The reason shows that this does not wait for the request to fail.
+    await reads(page, 'false DISABLED');
+  });
+}
+
+test('a page that is newer than the stored values keeps its own, and does not store them', async (t) => {
+  const page = await start(await (await site.visitor(t)).open('/bare'), ADA, STORAGE);
+  await page.evaluate('provider.flush()');
+  const storedValues = 'Object.entries(localStorage).find(([key]) => key.endsWith("/values"))';
+  const before = await page.evaluate(storedValues);
+  const newer = `${STORAGE}, ${await initialAfter(disable())}`;
+  site.proxy.set('502');
+
+  await reload(page, ADA, newer);
+  await page.waitForFunction('flags.providerStatus === "STALE"');
+  assert.equal(await page.evaluate('read()'), 'false STALE');
+  assert.deepEqual(await page.evaluate(storedValues), before);
+});
+
 test('a server gets a client per request, and no provider', async () => {
   await server.waitFor((await putFlag(FLAG, FOR_ADA)).version);
   const [ada, bob] = ['ada', 'bob'].map((user) =>

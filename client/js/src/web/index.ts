@@ -35,7 +35,10 @@ export interface WebOptions {
   environment: string;
   /** A browser token. */
   token?: string;
-  /** The parsed result of a server client's `browserFlags`. It is ignored unless it is for the context's `targetingKey`. */
+  /**
+   * The parsed result of a server client's `browserFlags`. It is ignored unless it is for the context's `targetingKey`.
+   * It serves the first render, and is never stored. After that render, newer values in `storage` replace it.
+   */
   initial?: InitialFlags | null;
   /** Keeps the last values for a start during an outage, and the last reads for a login on a later page. */
   storage?: WebStorage;
@@ -88,6 +91,8 @@ export class PennonWebProvider implements Provider {
   #isComplete = false;
   /** Whether the flags are those of the subject's earlier context. */
   #isInterim = false;
+  /** Whether the provider started from `initial`, and no node has answered since. */
+  #usesInitial = false;
   #fetchedAt = 0;
   /** The highest version that was received or announced. No node may answer with a lower one. */
   #version = 0;
@@ -135,8 +140,10 @@ export class PennonWebProvider implements Provider {
     this.#early = undefined;
     early?.forEach((track) => track());
     const { initial } = this.options;
-    if (initial && !this.#fetchedAt && initial.subject_key === String(context.targetingKey ?? ''))
-      this.#accept(initial.flags, initial.version);
+    if (initial && !this.#fetchedAt && initial.subject_key === String(context.targetingKey ?? '')) {
+      this.#usesInitial = true;
+      this.#serveComplete(initial.flags, initial.version);
+    }
     this.#listen('addEventListener');
     this.#reports.resume(this.#flags);
     this.#changes?.join(!isHidden());
@@ -236,6 +243,9 @@ export class PennonWebProvider implements Provider {
   }
 
   #resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
+    // The first render must match the server's HTML, so stored values apply only in a later task.
+    if (this.#usesInitial && this.#isNew(' initial'))
+      setTimeout(() => void this.#replaceOlderInitial());
     const held = this.#flags.get(flag);
     if (!held && !this.#isComplete)
       return failure(ErrorCode.PROVIDER_NOT_READY, flag, defaultValue);
@@ -362,6 +372,7 @@ export class PennonWebProvider implements Provider {
         this.#isOutdated = true;
         continue;
       }
+      if (error && this.#usesInitial) await this.#replaceOlderInitial();
       this.#noteResult(error);
       if (error && !this.#isComplete) await this.#lastValues?.use((last) => this.#restore(last));
     }
@@ -402,13 +413,32 @@ export class PennonWebProvider implements Provider {
     return 'the node has no contact with a quorum';
   }
 
+  /** Only a node's answer is stored, because a cache may have kept the page with its `initial` for any time. */
   #accept(flags: FlagResult[], version: number): void {
     const context = JSON.stringify(this.#context);
     void this.#lastValues?.use((last) => Object.assign(last, { context, flags, version }));
+    this.#usesInitial = false;
+    this.#serveComplete(flags, version);
+  }
+
+  #serveComplete(flags: FlagResult[], version: number): void {
     this.#version = Math.max(this.#version, version);
     this.#isComplete = true;
     this.#isInterim = false;
     this.#serve(flags, version);
+  }
+
+  /** Serves the stored values if their version is higher. Of another context's, only those for everyone apply. */
+  async #replaceOlderInitial(): Promise<void> {
+    await this.#lastValues?.use(({ context, flags = [], version = 0 }) => {
+      if (!this.#usesInitial || version <= this.#flagsVersion) return;
+      if (context === JSON.stringify(this.#context)) {
+        this.#serve(flags, version);
+        return;
+      }
+      const forEveryone = flags.filter(isForEveryone);
+      this.#serve([...this.#flags.values(), ...forEveryone], this.#flagsVersion);
+    });
   }
 
   /** Of another context's values, only those for everyone apply. What this provider got from a node takes precedence. */
