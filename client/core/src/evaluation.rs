@@ -21,6 +21,7 @@ use pennon_evaluator::{
 use serde::de::DeserializeOwned;
 
 use crate::exposures::Recorder;
+use crate::pins::{self, CurrentSnapshot};
 use crate::platform::clock::Clock;
 use crate::snapshot::held::ClientSnapshot;
 use crate::usage::ReadResult;
@@ -182,6 +183,10 @@ impl Clone for HeldRef<'_> {
 }
 
 impl HeldRef<'_> {
+    fn owned(held: Arc<ClientSnapshot>) -> Self {
+        HeldRef::Guarded(Guard::from_inner(Some(held)))
+    }
+
     #[inline]
     fn get(&self) -> Option<&ClientSnapshot> {
         match self {
@@ -199,7 +204,8 @@ impl Evaluation<'static> {
         flag: &str,
         subject: &Subject,
     ) -> Evaluation<'static> {
-        let (outcome, _) = Page::new(held.as_deref(), terms).read(flag, subject, Some);
+        let page = Page::new(held.as_deref(), terms);
+        let (outcome, _) = page.read(page.judge(), flag, subject, |_| Some(()));
         Evaluation {
             held: HeldRef::Guarded(held),
             outcome,
@@ -352,18 +358,40 @@ pub struct Terms<'a> {
 pub struct Page<'a> {
     held: Option<&'a ClientSnapshot>,
     terms: Terms<'a>,
+    /// Only the page of a pin has this.
+    current: Option<&'a dyn CurrentSnapshot>,
+}
+
+/// The freshness of a page, and the instant at which it was judged.
+#[derive(Clone, Copy)]
+struct Judgement {
+    at: Duration,
+    freshness: Freshness,
 }
 
 impl<'a> Page<'a> {
     #[doc(hidden)]
     pub fn new(held: Option<&'a ClientSnapshot>, terms: Terms<'a>) -> Page<'a> {
-        Page { held, terms }
+        Page {
+            held,
+            terms,
+            current: None,
+        }
+    }
+
+    /// Makes it the page of a pin, which follows the kill switches of `current` once it is stale.
+    #[doc(hidden)]
+    pub fn pinned(self, current: &'a dyn CurrentSnapshot) -> Page<'a> {
+        Page {
+            current: Some(current),
+            ..self
+        }
     }
 
     /// As `Client::evaluate`, borrowing the state.
     #[inline(always)]
     pub fn evaluate(&self, flag: &str, subject: &Subject) -> Evaluation<'a> {
-        self.evaluate_as(flag, subject, Some).0
+        self.evaluate_as(flag, subject, |_| Some(())).0
     }
 
     /// As [`Page::evaluate`], for a getter. `convert` gives `None` for a value of the wrong type.
@@ -373,9 +401,13 @@ impl<'a> Page<'a> {
         &self,
         flag: &str,
         subject: &Subject,
-        convert: impl FnOnce(ValueRef<'a>) -> Option<T>,
+        convert: impl FnOnce(ValueRef<'_>) -> Option<T>,
     ) -> (Evaluation<'a>, Option<T>) {
-        let (outcome, value) = self.read(flag, subject, convert);
+        let judgement = self.judge();
+        if let Some(current) = self.replacement(judgement, flag) {
+            return self.read_replacement(current, flag, subject, convert);
+        }
+        let (outcome, value) = self.read(judgement, flag, subject, convert);
         let held = HeldRef::Borrowed(self.held);
         (Evaluation { held, outcome }, value)
     }
@@ -387,15 +419,75 @@ impl<'a> Page<'a> {
         &self,
         flag: &str,
         subject: &Subject,
-        convert: impl FnOnce(ValueRef<'a>) -> Option<T>,
+        convert: impl FnOnce(ValueRef<'_>) -> Option<T>,
     ) -> Option<T> {
-        self.read(flag, subject, convert).1
+        let judgement = self.judge();
+        if let Some(current) = self.replacement(judgement, flag) {
+            return self.read_replacement(current, flag, subject, convert).1;
+        }
+        self.read(judgement, flag, subject, convert).1
+    }
+
+    /// Every read begins here, so that a stale one can warn. A page without a snapshot is stale.
+    #[inline(always)]
+    fn judge(self) -> Judgement {
+        let Some(held) = self.held else {
+            self.warn_of_stale_read();
+            return Judgement {
+                at: Duration::ZERO,
+                freshness: Freshness::Stale,
+            };
+        };
+        let warn = move || self.warn_of_stale_read();
+        let (at, freshness) = held.judge_noting_stale(self.terms.clock, warn); // I5
+        Judgement { at, freshness }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn warn_of_stale_read(self) {
+        let counts = self.terms.exposures.counts();
+        let current = self.current.and_then(CurrentSnapshot::get);
+        match current {
+            Some(current) if current.judge_by(self.terms.clock).1 == Freshness::Fresh => {
+                counts.warn_of_stale_pin();
+            }
+            _ => counts.warn_if_stopped(),
+        }
+    }
+
+    /// The client's current snapshot, if this is a stale pin and a kill switch affects the flag.
+    #[inline(always)]
+    fn replacement(self, judgement: Judgement, flag: &str) -> Option<Arc<ClientSnapshot>> {
+        if judgement.freshness == Freshness::Fresh {
+            return None;
+        }
+        let current = self.current?.get()?;
+        let pinned = self.held.map(|held| &held.snapshot);
+        pins::is_disabled_since(pinned, &current.snapshot, flag).then_some(current)
+    }
+
+    /// Reads a flag as the client would.
+    #[cold]
+    #[inline(never)]
+    fn read_replacement<T>(
+        self,
+        current: Arc<ClientSnapshot>,
+        flag: &str,
+        subject: &Subject,
+        convert: impl FnOnce(ValueRef<'_>) -> Option<T>,
+    ) -> (Evaluation<'a>, Option<T>) {
+        let page = Page::new(Some(&current), self.terms);
+        let (outcome, value) = page.read(page.judge(), flag, subject, convert);
+        let held = HeldRef::owned(current);
+        (Evaluation { held, outcome }, value)
     }
 
     /// Every read of one flag comes here. `convert` runs first, because a value that the caller does not get is no exposure.
     #[inline(always)]
     fn read<T>(
         &self,
+        judgement: Judgement,
         flag: &str,
         subject: &Subject,
         convert: impl FnOnce(ValueRef<'a>) -> Option<T>,
@@ -403,8 +495,8 @@ impl<'a> Page<'a> {
         let counts = self.terms.exposures.counts();
         let mut outcome = Outcome {
             decision: Decision::NOT_FOUND,
-            at: Duration::ZERO,
-            freshness: Freshness::Stale,
+            at: judgement.at,
+            freshness: judgement.freshness,
             reason: Reason::NotReady,
             is_wrong_type: false,
         };
@@ -422,8 +514,6 @@ impl<'a> Page<'a> {
             );
         }
         let snapshot = &held.snapshot;
-        let warn = || counts.warn_if_stopped();
-        (outcome.at, outcome.freshness) = held.judge_noting_stale(self.terms.clock, warn); // I5
         let mut fault = FirstFault::default();
         let clock = || self.terms.clock.unix_ms();
         let supplied = self.supplied(held);
@@ -463,70 +553,71 @@ impl<'a> Page<'a> {
     ) -> impl Iterator<Item = (&'a str, Evaluation<'a>)> + use<'a, 's> {
         let counts = self.terms.exposures.counts();
         counts.bulk_read();
-        self.warn_if_stopped_and_stale();
         if let Some(held) = self.held.filter(|_| counts.proposals.are_active()) {
             observe(held, self.terms.clock, self.terms.exposures, None, subject);
         }
-        self.decide_all(subject, self.held.and_then(|held| self.supplied(held)))
+        self.decide_all(self.judge(), subject, self.terms.exposures.supplied())
     }
 
-    /// For a read of all flags, which may find none to decide.
-    #[inline]
-    fn warn_if_stopped_and_stale(&self) {
-        if self.terms.exposures.counts().stop.is_due() {
-            self.warn_if_stale();
-        }
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn warn_if_stale(&self) {
-        let is_stale =
-            |held: &ClientSnapshot| held.judge_by(self.terms.clock).1 == Freshness::Stale;
-        if self.held.is_none_or(is_stale) {
-            self.terms.exposures.counts().warn_if_stopped();
-        }
-    }
-
-    /// Decides every flag that is not archived, and records nothing.
+    /// Decides every flag of the page that is not archived, and records nothing.
     fn decide_all<'s>(
         &self,
+        judgement: Judgement,
         subject: &'s Subject,
         supplied: Option<&'a Subject>,
     ) -> impl Iterator<Item = (&'a str, Evaluation<'a>)> + use<'a, 's> {
         let page = *self;
         let flags = self.held.into_iter().flat_map(move |held| {
-            // All flags share one reading of each clock.
-            let (at, freshness) = held.judge_by(page.terms.clock); // I5
+            // All flags of a snapshot share one reading of each clock.
             let unix_ms = page.terms.clock.unix_ms();
             held.snapshot.flags().map(move |flag| {
                 let flag = flag.as_str();
-                let (decision, _) = held.snapshot.decide_for_counting(
-                    flag,
-                    subject,
-                    supplied,
-                    &|| unix_ms,
-                    &mut FirstFault::default(),
-                );
-                let reason = match page.gives_default(held, decision, freshness) {
-                    true => Reason::Stale,
-                    false => Reason::Decided(decision.reason()),
+                let decide = |held: &ClientSnapshot, judgement: Judgement| {
+                    let (decision, _) = held.snapshot.decide_for_counting(
+                        flag,
+                        subject,
+                        supplied.filter(|_| held.is_confirmed()),
+                        &|| unix_ms,
+                        &mut FirstFault::default(),
+                    );
+                    page.outcome_of(held, decision, judgement)
                 };
-                let outcome = Outcome {
-                    decision,
-                    at,
-                    freshness,
-                    reason,
-                    is_wrong_type: false,
+                let evaluation = match page.replacement(judgement, flag) {
+                    None => Evaluation {
+                        outcome: decide(held, judgement),
+                        held: HeldRef::Borrowed(Some(held)),
+                    },
+                    Some(current) => Evaluation {
+                        outcome: decide(&current, Page::new(Some(&current), page.terms).judge()),
+                        held: HeldRef::owned(current),
+                    },
                 };
-                let held = HeldRef::Borrowed(Some(held));
-                (flag, Evaluation { held, outcome })
+                (flag, evaluation)
             })
         });
         // Of the flags in a snapshot, only archived ones are not found.
         flags.filter(|(_, found)| {
             found.outcome.decision.reason() != pennon_evaluator::Reason::FlagNotFound
         })
+    }
+
+    fn outcome_of(
+        &self,
+        held: &ClientSnapshot,
+        decision: Decision,
+        judgement: Judgement,
+    ) -> Outcome {
+        let reason = match self.gives_default(held, decision, judgement.freshness) {
+            true => Reason::Stale,
+            false => Reason::Decided(decision.reason()),
+        };
+        Outcome {
+            decision,
+            at: judgement.at,
+            freshness: judgement.freshness,
+            reason,
+            is_wrong_type: false,
+        }
     }
 
     /// As `Client::is_enabled`.
@@ -538,27 +629,41 @@ impl<'a> Page<'a> {
     /// As `Client::bool`.
     #[inline]
     pub fn bool(&self, flag: &str, subject: &Subject, default: bool) -> bool {
-        let value = self.value_as(flag, subject, ValueRef::as_bool);
+        let value = self.value_as(flag, subject, |value| value.as_bool());
         value.unwrap_or(default)
     }
 
     /// As `Client::number`.
     pub fn number(&self, flag: &str, subject: &Subject, default: f64) -> f64 {
-        let value = self.value_as(flag, subject, ValueRef::as_f64);
+        let value = self.value_as(flag, subject, |value| value.as_f64());
         value.unwrap_or(default)
     }
 
     /// As `Client::integer`.
     pub fn integer(&self, flag: &str, subject: &Subject, default: i64) -> i64 {
-        let value = self.value_as(flag, subject, ValueRef::as_i64);
+        let value = self.value_as(flag, subject, |value| value.as_i64());
         value.unwrap_or(default)
     }
 
     /// Returns the value of a string flag, or the default when there is none. Allocates nothing,
     /// unlike `Client::string`.
     pub fn str(&self, flag: &str, subject: &Subject, default: &'a str) -> &'a str {
-        let value = self.value_as(flag, subject, ValueRef::as_str);
+        let judgement = self.judge();
+        if let Some(current) = self.replacement(judgement, flag) {
+            let stale_pins = &self.terms.exposures.counts().stale_pins;
+            let keep = |value: ValueRef<'_>| Some(stale_pins.keep(value.as_str()?));
+            let (_, value) = self.read_replacement(current, flag, subject, keep);
+            return value.unwrap_or(default);
+        }
+        let (_, value) = self.read(judgement, flag, subject, ValueRef::as_str);
         value.unwrap_or(default)
+    }
+
+    /// As `Client::string`.
+    #[doc(hidden)]
+    pub fn string(&self, flag: &str, subject: &Subject, default: &str) -> String {
+        let value = self.value_as(flag, subject, |value| value.as_str().map(str::to_owned));
+        value.unwrap_or_else(|| default.to_owned())
     }
 
     /// As `Client::value`.

@@ -11,6 +11,7 @@ pub mod cache;
 pub mod error;
 pub mod evaluation;
 pub mod exposures;
+pub mod pins;
 pub mod platform;
 pub mod probes;
 pub mod proposals;

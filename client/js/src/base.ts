@@ -25,7 +25,10 @@ export abstract class BaseClient extends Flags {
     return this.#core.last.status.version;
   }
 
-  /** The current snapshot, so that one request sees one version. The garbage collector releases it. */
+  /**
+   * The current snapshot, so that one request sees one version. The garbage collector releases it.
+   * Past the staleness bound, a pin follows kill switches but no other change, and logs a warning.
+   */
   pin(): Flags {
     if (this.#pinned) return this.#pinned;
     this.#pins ??= new FinalizationRegistry((pin) => this.#core.send({ op: 'unpin', pin }));

@@ -195,6 +195,8 @@ export class Core {
     if (reply.closed) this.#untilCheck = 0;
     for (const listener of this.listeners) listener(reply);
 
+    // A read that finds a value does not look for a warning, because that would slow every read.
+    this.#logWarnings();
     if (reply.lossWarning) this.log.warn(reply.lossWarning);
     for (const command of reply.commands ?? []) {
       if (command.do === 'warn') this.log.warnUnlessRecent(command.message);

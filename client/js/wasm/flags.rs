@@ -62,16 +62,16 @@ impl Flags {
 
     #[inline(always)]
     pub(crate) fn page(&self, pin: u32) -> Page<'_> {
-        let held = match pin {
-            0 => self.held.as_ref(),
-            _ => self.pins.get(&pin),
-        };
         let terms = Terms {
             clock: &HostClock,
             policy: self.policy,
             exposures: &self.recorder,
         };
-        Page::new(held.map(Arc::as_ref), terms)
+        if pin == 0 {
+            return Page::new(self.held.as_deref(), terms);
+        }
+        let pinned = self.pins.get(&pin).map(Arc::as_ref);
+        Page::new(pinned, terms).pinned(&self.held)
     }
 
     pub(crate) fn details(
@@ -84,7 +84,7 @@ impl Flags {
     ) -> String {
         let (found, _) = self
             .page(pin)
-            .evaluate_as(flag, subject, |value| getter.accept(value));
+            .evaluate_as(flag, subject, |value| getter.accept(value).map(drop));
         if let Some((snapshot, decision)) = found.seen().filter(|_| record) {
             let now = HostClock.now();
             self.recorder.record(snapshot, decision, subject, now);

@@ -81,17 +81,17 @@ pub extern "C" fn cache() -> usize {
 #[unsafe(no_mangle)]
 pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32, getter: u32) -> isize {
     with_subject(len, now, unix, |flags, flag, subject, output| {
-        let accept = |value| Getter::numbered(getter).accept(value);
-        let Some(value) = flags.page(pin).value_as(flag, subject, accept) else {
-            return if WARNINGS.with_borrow(VecDeque::is_empty) {
-                0
-            } else {
-                -3
-            };
-        };
-        match value.as_bool() {
-            Some(value) => -1 - isize::from(value),
-            None => write(output, value.as_json()),
+        let encoded = flags.page(pin).value_as(flag, subject, |value| {
+            let value = Getter::numbered(getter).accept(value)?;
+            Some(match value.as_bool() {
+                Some(value) => -1 - isize::from(value),
+                None => write(output, value.as_json()),
+            })
+        });
+        match encoded {
+            Some(encoded) => encoded,
+            None if WARNINGS.with_borrow(VecDeque::is_empty) => 0,
+            None => -3,
         }
     })
 }

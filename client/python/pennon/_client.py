@@ -146,7 +146,10 @@ class Client(Flags):
         )
 
     def pin(self) -> Flags:
-        """The current snapshot, so that one request sees one version."""
+        """The current snapshot, so that one request sees one version.
+
+        Past the staleness bound, a pin follows kill switches but no other change, and logs a warning.
+        """
         return Flags(self._native.pin())
 
     def track(

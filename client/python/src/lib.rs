@@ -88,16 +88,21 @@ impl Flags {
     ) -> PyResult<Bound<'py, PyAny>> {
         let py = flag.py();
         let getter = Getter::numbered(getter);
-        let mut is_stale = false;
+        let mut may_warn = false;
         let value = with_subject(flag, key, attributes, &self.reported, |flag, subject| {
             self.read(py, |page| {
-                let (found, value) = page.evaluate_as(flag, subject, |value| getter.accept(value));
-                is_stale = found.freshness() == Freshness::Stale;
-                results::value(py, value)
+                let (found, value) = page.evaluate_as(flag, subject, |value| {
+                    let value = getter.accept(value)?;
+                    Some(results::value(py, Some(value)))
+                });
+                // A stale pin can give a fresh result, from the client's version.
+                let is_from_other_version = found.snapshot_version() != page.version();
+                may_warn = found.freshness() == Freshness::Stale || is_from_other_version;
+                value.unwrap_or_else(|| results::value(py, None))
             })
         })??;
         // A fresh read that finds its value has no warning.
-        if is_stale || value.is_none() {
+        if may_warn || value.is_none() {
             log::after_evaluation(py)?;
         }
         Ok(value)
@@ -115,7 +120,8 @@ impl Flags {
         let getter = Getter::numbered(getter);
         let details = with_subject(flag, key, attributes, &self.reported, |flag, subject| {
             self.read(py, |page| {
-                let (evaluation, _) = page.evaluate_as(flag, subject, |value| getter.accept(value));
+                let (evaluation, _) =
+                    page.evaluate_as(flag, subject, |value| getter.accept(value).map(drop));
                 if record {
                     self.with_client(py, |client| client.record_exposure(&evaluation, subject));
                 }

@@ -12,6 +12,7 @@ use std::fmt;
 use std::sync::{Arc, MutexGuard, Once, PoisonError, Weak};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use pennon_client_core::stopped::StopCause;
 use pennon_evaluator::{Freshness, Subject, Version};
 use serde::de::DeserializeOwned;
@@ -56,6 +57,7 @@ pub(crate) struct Shared {
     pub(crate) collected: Option<std::sync::Mutex<Collected>>,
     late_outcome_warning: Once,
     current: Current,
+    for_pins: Arc<SharedWithPins>,
     /// The state as it was when its version or content last changed; none before the first snapshot.
     changed: watch::Sender<Option<Arc<ClientSnapshot>>>,
     reports: watch::Sender<Report>,
@@ -63,6 +65,14 @@ pub(crate) struct Shared {
     initial: Report,
     /// Whether the background task has ended.
     ended: watch::Sender<bool>,
+}
+
+/// What pins need of their client. It is apart from [`Shared`], because a pin must not keep the client's channels open.
+struct SharedWithPins {
+    clock: Arc<dyn Clock>,
+    policy: StalePolicy,
+    exposures: Arc<Recorder>,
+    current: ArcSwapOption<ClientSnapshot>,
 }
 
 /// Owned by the background task. Tells the clients when it ends, even by a panic or with its runtime.
@@ -88,6 +98,12 @@ impl Shared {
         // The Python client recognizes the target.
         let warn = |warning: &str| emit!(warn, target: "pennon_client::evaluation", "{warning}");
         first.exposures.counts().warn_with(warn);
+        let for_pins = SharedWithPins {
+            clock: Arc::clone(&clock),
+            policy,
+            exposures: Arc::clone(&first.exposures),
+            current: ArcSwapOption::empty(),
+        };
         Shared {
             clock,
             endpoints,
@@ -97,6 +113,7 @@ impl Shared {
             collected: None,
             late_outcome_warning: Once::new(),
             current: Current::default(),
+            for_pins: Arc::new(for_pins),
             changed: watch::Sender::new(None),
             initial: first.clone(),
             ended: watch::Sender::new(false),
@@ -141,6 +158,8 @@ impl Shared {
     /// Lets evaluations read a state, then tells those who wait for its version. Says whether its version or
     /// content is another one.
     pub(crate) fn publish(&self, held: Option<&Arc<ClientSnapshot>>) -> bool {
+        // This comes first, so that no pin is newer than what it takes for the current snapshot.
+        self.for_pins.current.store(held.cloned());
         self.current.replace(held.cloned());
         let mut held = held.cloned();
         let mut has_new_content = false;
@@ -334,7 +353,7 @@ impl Client {
     /// Returns the value of a string flag, or the default when there is none. Allocates the
     /// result; [`Client::evaluate`] and [`Page::str`] lend it.
     pub fn string(&self, flag: &str, subject: &Subject, default: &str) -> String {
-        self.read(|page| page.str(flag, subject, default).to_owned())
+        self.read(|page| page.string(flag, subject, default))
     }
 
     /// Returns the value of a flag of any type as JSON, or the default when there is none.
@@ -375,14 +394,12 @@ impl Client {
             .with(|held| f(Page::new(held, shared.terms())))
     }
 
-    /// Holds on to the state of this moment, so that one request sees one version. Not for longer than that: a receipt
-    /// (`?ack=delivered`) speaks of what the client has, and what is pinned goes on deciding as it did.
+    /// Keeps the current snapshot, so that one request sees one version. Make a new pin for each request: a kill switch
+    /// reaches a [`Pinned`] only after the staleness bound, and no other change reaches it at all.
     pub fn pin(&self) -> Pinned {
         Pinned {
             held: self.shared.current.get(),
-            clock: Arc::clone(&self.shared.clock),
-            policy: self.shared.policy,
-            exposures: Arc::clone(&self.shared.exposures),
+            shared: Arc::clone(&self.shared.for_pins),
         }
     }
 
@@ -659,25 +676,26 @@ impl fmt::Debug for Client {
     }
 }
 
-/// One state, held on to. Its age is that of the moment it is asked: a page pinned for longer than
-/// the staleness bound gives STALE answers.
+/// One snapshot, for one request. It ages, so past the staleness bound its results are STALE.
+///
+/// A stale pin follows kill switches: if a flag or one of its prerequisites was disabled since, it returns what the
+/// client returns for that flag. The first read of a stale pin of a fresh client logs a warning.
 #[derive(Clone)]
 pub struct Pinned {
     held: Option<Arc<ClientSnapshot>>,
-    clock: Arc<dyn Clock>,
-    policy: StalePolicy,
-    exposures: Arc<Recorder>,
+    shared: Arc<SharedWithPins>,
 }
 
 impl Pinned {
     /// Returns the page: how flags are read.
     pub fn page(&self) -> Page<'_> {
+        let shared = &*self.shared;
         let terms = Terms {
-            clock: &*self.clock,
-            policy: self.policy,
-            exposures: &self.exposures,
+            clock: &*shared.clock,
+            policy: shared.policy,
+            exposures: &shared.exposures,
         };
-        Page::new(self.held.as_deref(), terms)
+        Page::new(self.held.as_deref(), terms).pinned(&shared.current)
     }
 
     /// Decides a flag for a subject, as [`Client::evaluate`].
@@ -718,7 +736,7 @@ impl Pinned {
 
     /// As [`Client::string`].
     pub fn string(&self, flag: &str, subject: &Subject, default: &str) -> String {
-        self.page().str(flag, subject, default).to_owned()
+        self.page().string(flag, subject, default)
     }
 
     /// As [`Client::json`].

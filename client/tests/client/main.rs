@@ -16,6 +16,7 @@ mod hedging;
 mod no_allocation;
 #[cfg(feature = "openfeature")]
 mod openfeature;
+mod pins;
 mod polling;
 mod proxy;
 mod receipts;

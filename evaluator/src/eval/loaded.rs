@@ -147,6 +147,23 @@ impl Snapshot {
         self.table.find_flag(key).is_some()
     }
 
+    /// Says whether a flag's policy is enabled; `None` if the flag is unknown or archived.
+    pub fn is_policy_enabled(&self, key: &str) -> Option<bool> {
+        let flag = self.table.find_flag(key)?.flag;
+        if flag.archived {
+            return None;
+        }
+        Some(flag.enabled)
+    }
+
+    /// Returns the keys of a flag's direct prerequisites.
+    pub fn prerequisites<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let found = self.table.find_flag(key).into_iter();
+        let prerequisites = found.flat_map(|found| found.flag.prerequisites.iter());
+        let slots = prerequisites.filter_map(|prerequisite| self.table.at(prerequisite.slot));
+        slots.map(|slot| slot.key())
+    }
+
     /// Returns one state as it was received.
     pub fn state(&self, key: &StateKey) -> Option<&EncodedState> {
         self.table.state(key)

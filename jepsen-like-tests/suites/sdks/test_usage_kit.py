@@ -20,6 +20,8 @@ KIT_FILE = ROOT / "client/conformance/usage.json"
 KIT = json.loads(KIT_FILE.read_text())
 STOPPED_FILE = ROOT / "client/conformance/stopped.json"
 STOPPED = json.loads(STOPPED_FILE.read_text())
+PINS_FILE = ROOT / "client/conformance/pins.json"
+PINS = json.loads(PINS_FILE.read_text())
 GETTERS = {
     "boolean": "get_bool",
     "string": "get_str",
@@ -44,6 +46,9 @@ class Node(ThreadingHTTPServer):
         self.reports: dict[str, list[Any]] = defaultdict(list)
         self.exposures: dict[str, list[Any]] = defaultdict(list)
         self.on_demand: set[tuple[str, str | None]] = set()  # resource and header
+        self.snapshot = KIT["snapshot"]
+        self.is_open = threading.Event()  # Requests for the snapshot wait for it.
+        self.is_open.set()
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -53,7 +58,8 @@ class Handler(BaseHTTPRequestHandler):
         if self.path.startswith("/down/"):
             self.send_error(503)
         else:
-            self.respond(KIT["snapshot"])
+            self.server.is_open.wait(60)
+            self.respond(self.server.snapshot)
 
     def do_POST(self) -> None:
         name = self.path.split("/")[1]
@@ -218,6 +224,55 @@ def test_a_closed_javascript_client_warns_as_the_kit_says(
         assert len(reads) == 3
         for warnings in reads:
             check_stopped_case(case, warnings)
+
+
+def count_pin_warnings(warnings: list[str]) -> int:
+    return sum(PINS["says"] in text for text in warnings)
+
+
+def check_stale_pin(values: list[Any], versions: list[int | None]) -> None:
+    for case, value, version in zip(PINS["cases"], values, versions, strict=True):
+        assert value == case["stale"], case["why"]
+        assert version == PINS[case["from"]]["version"], case["why"]
+
+
+def test_a_stale_python_pin_reads_as_the_kit_says_and_warns_once(
+    node: Node, caplog: pytest.LogCaptureFixture
+) -> None:
+    node.snapshot = PINS["current"]
+    node.is_open.clear()
+    with pennon.Client(
+        f"{node.url}/app",
+        environment="production",
+        polling="only",
+        exposures="off",
+        bootstrap=json.dumps(PINS["pinned"]).encode(),
+        connect_timeout=None,
+    ) as client:
+        pinned = client.pin()
+        node.is_open.set()
+        until(lambda: client.status().fresh)
+
+        # The result is fresh and has a value, and yet the read warns.
+        assert not pinned.get_bool("sale", "ada", default=True)
+        assert count_pin_warnings(caplog.messages) == 1
+
+        flags = [case["flag"] for case in PINS["cases"]]
+        values = [pinned.get_json(flag, "ada", default=None) for flag in flags]
+        versions = [pinned.details(flag, "ada").version for flag in flags]
+    check_stale_pin(values, versions)
+    assert count_pin_warnings(caplog.messages) == 1
+
+
+def test_a_stale_javascript_pin_reads_as_the_kit_says_and_warns_once(
+    node: Node,
+) -> None:
+    node.snapshot = PINS["current"]
+    command = ["node", WORK / "sdks/pins.mjs", PINS_FILE, f"{node.url}/app"]
+    found = json.loads(run(*command, timeout=300).stdout)
+    check_stale_pin(found["values"], found["versions"])
+    assert count_pin_warnings(found["warningsOfFirst"]) == 1
+    assert count_pin_warnings(found["warnings"]) == 1
 
 
 def test_a_python_client_that_outlives_its_with_block_warns_once(

@@ -4,19 +4,18 @@ use pennon_evaluator::{HOST, OnStale, Subject};
 use serde_json::{Map, Value, json};
 
 use super::{Evaluation, Page};
-use crate::snapshot::held::Source;
+use crate::snapshot::held::{ClientSnapshot, Source};
 
 impl Page<'_> {
     /// As `Client::browser_flags`.
     pub fn browser_flags(&self, subject: &Subject, application: Option<&str>) -> String {
-        self.warn_if_stopped_and_stale();
+        let judgement = self.judge();
         let Some(held) = self
             .held
             .filter(|held| held.visibility.is_some() || held.source == Source::Code)
         else {
             return Value::Null.to_string(); // I12
         };
-        // Only the flags of a test have none, and they are all visible.
         let visibility = held.visibility.as_deref();
         if let Some((name, visibility)) = application.zip(visibility)
             && !visibility.applications.contains_key(name)
@@ -33,12 +32,23 @@ impl Page<'_> {
         let hostless = subject
             .attribute(HOST)
             .map(|_| subject.clone().with(HOST, ""));
-        let all = self.decide_all(hostless.as_ref().unwrap_or(subject), None);
-        let visible =
-            all.filter(|(flag, _)| visibility.is_none_or(|one| one.shows(flag, application)));
+        let all = self.decide_all(judgement, hostless.as_ref().unwrap_or(subject), None);
+        // A stale pin takes some results from a later snapshot, in which a flag may have become server-only.
+        let visible = all.filter(|(flag, found)| {
+            let source = found.held.get().unwrap_or(held);
+            shows(held, flag, application) && shows(source, flag, application) // I12
+        });
         let flags = Vec::from_iter(visible.filter_map(|(flag, found)| ofrep_result(flag, &found)));
         let json = json!({ "version": held.snapshot.version(), "subject_key": subject.key(), "flags": flags });
         script_safe(&json.to_string())
+    }
+}
+
+fn shows(held: &ClientSnapshot, flag: &str, application: Option<&str>) -> bool {
+    match &held.visibility {
+        Some(visibility) => visibility.shows(flag, application),
+        // The flags of a test are all visible.
+        None => held.source == Source::Code,
     }
 }
 

@@ -12,6 +12,7 @@ use smol_str::SmolStr;
 
 use super::shortened;
 use super::table::Table;
+use crate::pins::StalePins;
 use crate::proposals::Proposals;
 use crate::stopped::{StopCause, StopWarning};
 
@@ -70,6 +71,7 @@ pub struct Counts {
     /// The same before the first snapshot. It is separate, so that valid keys leave room for mistyped ones.
     not_ready: Table,
     pub(crate) stop: StopWarning,
+    pub(crate) stale_pins: StalePins,
     bulk: AtomicU64,
     lost: AtomicU64,
     warned: Mutex<BTreeSet<Arc<str>>>,
@@ -92,6 +94,14 @@ impl Counts {
     #[inline(never)]
     pub(crate) fn warn_if_stopped(&self) {
         if let Some((warning, warn)) = self.stop.take().zip(self.warn.get()) {
+            warn(warning);
+        }
+    }
+
+    pub(crate) fn warn_of_stale_pin(&self) {
+        if let Some(warning) = self.stale_pins.take_warning()
+            && let Some(warn) = self.warn.get()
+        {
             warn(warning);
         }
     }
@@ -139,7 +149,6 @@ impl Counts {
     }
 
     pub(crate) fn read_without_snapshot(&self, flag: &str) {
-        self.warn_if_stopped();
         self.add_unknown(&self.not_ready, flag, ReadResult::Default);
     }
 
