@@ -28,8 +28,9 @@ type browserFlag struct {
 // may see. It records no exposures and counts no reads, because the page reports its own.
 func (f *Flags) BrowserFlags(subject Subject, application string) string {
 	held := f.held.Load()
-	isFresh := held != nil && held.IsFresh(nowAtLatest())
-	if !isFresh {
+	current := f.currentIfStalePin(held)
+	now := nowAtLatest()
+	if held == nil || !held.IsFresh(now) {
 		f.shared.WarnIfClosed()
 	}
 	if held == nil || held.Visibility == nil {
@@ -47,9 +48,14 @@ func (f *Flags) BrowserFlags(subject Subject, application string) string {
 		if !held.Visibility.Shows(node.Name(), application) {
 			return
 		}
+		source, node := followKillSwitch(held, current, node)
+		// In a later snapshot, the flag may have become server-only.
+		if node == nil || source.Visibility == nil || !source.Visibility.Shows(node.Name(), application) {
+			return
+		}
 		decision, _ := node.Evaluate(eval.Subject(subject), f.shared.EnvWithoutHost(), nil)
 		if decision.Variant != nil {
-			flags = append(flags, f.browserFlag(node, decision, isFresh))
+			flags = append(flags, f.browserFlag(node, decision, source.IsFresh(now)))
 		}
 	})
 	slices.SortFunc(flags, func(a, b browserFlag) int { return strings.Compare(a.Key, b.Key) })

@@ -41,15 +41,7 @@ type Flags struct {
 	defaultIfStale bool
 	recordsDue     bool
 	recordsAny     bool
-}
-
-// Pin returns flags that stay at the current version, so that one request sees consistent results. Do not keep them
-// longer: they turn stale.
-func (c *Client) Pin() *Flags {
-	pinned := c.Flags
-	pinned.held = new(atomic.Pointer[session.Held])
-	pinned.held.Store(c.held.Load())
-	return &pinned
+	isPin          bool
 }
 
 // Version returns the snapshot's version, and false before the first snapshot.
@@ -137,6 +129,7 @@ func (f *Flags) AllFlags(subject Subject) map[string]Details {
 	f.shared.Counts.AddBulk()
 	all := map[string]Details{}
 	held, now := f.held.Load(), nowAtLatest()
+	current := f.currentIfStalePin(held)
 	if held == nil || !held.IsFresh(now) {
 		f.shared.WarnIfClosed()
 	}
@@ -145,13 +138,14 @@ func (f *Flags) AllFlags(subject Subject) map[string]Details {
 	}
 	f.shared.Proposals.ReadAll(eval.Subject(subject), f.shared.Env(held))
 	held.EachFlag(func(node *eval.Node) {
-		if node.IsArchived() {
+		source, node := followKillSwitch(held, current, node)
+		if node == nil || node.IsArchived() {
 			return
 		}
 		var d Details
-		f.beforeDecision(&d, held, node, now)
+		f.beforeDecision(&d, source, node, now)
 		if d.Reason != ReasonStale {
-			decision, _ := node.Evaluate(eval.Subject(subject), f.shared.Env(held), nil)
+			decision, _ := node.Evaluate(eval.Subject(subject), f.shared.Env(source), nil)
 			d.describe(node, decision)
 		}
 		all[node.Name()] = d
@@ -171,6 +165,9 @@ func nowAtLatest() time.Duration { return clock.Now() + clock.ErrorMax }
 // value reads the clock only if the result depends on it.
 func (f *Flags) value(flag string, subject Subject, fits func(Value) bool) Value {
 	held := f.held.Load()
+	if f.isOutdatedPin(held) {
+		held = f.sourceOf(flag, held)
+	}
 	if held == nil {
 		f.shared.WarnIfClosed()
 		f.countUndecided(flag, nil, usage.Default)
@@ -211,6 +208,9 @@ func (f *Flags) isDecidable(flag string, held *session.Held, node *eval.Node) bo
 
 func (f *Flags) details(flag string, subject Subject, record recording, fits func(Value) bool) (d Details) {
 	held := f.held.Load()
+	if f.isOutdatedPin(held) {
+		held = f.sourceOf(flag, held)
+	}
 	if held == nil {
 		f.shared.WarnIfClosed()
 		f.countUndecided(flag, nil, usage.Default)

@@ -40,6 +40,7 @@ type Shared struct {
 	ChecksAge atomic.Bool
 
 	isClosed, isCloseLogged atomic.Bool
+	isStalePinLogged        atomic.Bool
 
 	env, envWithHost   eval.Env
 	loggedAttributes   loggedNames
@@ -79,6 +80,14 @@ func (s *Shared) EnvWithoutHost() *eval.Env { return &s.env }
 func (s *Shared) WarnOfApplication(name string) {
 	if name = usage.Cut(name); s.loggedApplications.add(name) {
 		s.Logger.Warn(fmt.Sprintf("returning no browser flags: no browser token of this environment has the application %q", name))
+	}
+}
+
+// WarnOfStalePin logs once per client.
+func (s *Shared) WarnOfStalePin() {
+	// The load comes first, so that later reads write to no shared memory.
+	if !s.isStalePinLogged.Load() && !s.isStalePinLogged.Swap(true) {
+		s.Logger.Warn("a pin is older than the staleness bound: it follows kill switches but no other change; pin for each request instead of keeping one")
 	}
 }
 
