@@ -86,15 +86,15 @@ public class Client extends Flags implements AutoCloseable {
     return environment;
   }
 
-  /** The current snapshot, so that one request sees one version. It ages, so do not keep it. */
+  /**
+   * The current snapshot, so that one request sees one version. Make a new pin for each request.
+   *
+   * <p>Past the staleness bound, a pin logs a warning and follows kill switches: if a flag or one
+   * of its prerequisites was disabled since, it returns what the client returns for that flag. No
+   * other change reaches it.
+   */
   public Flags pin() {
-    Held pinned = held();
-    return new Flags(clock, stalePolicy, recorder, staleReads) {
-      @Override
-      Held held() {
-        return pinned;
-      }
-    };
+    return new Pin(this);
   }
 
   /** Queues an outcome for experiments. An invalid one counts as dropped. */

@@ -48,6 +48,16 @@ public abstract class Flags {
   /** Null before the first snapshot. */
   abstract Held held();
 
+  /** As {@link #held}, except for a flag of a stale pin that a kill switch affects. */
+  Held heldFor(String flag) {
+    return held();
+  }
+
+  /** The client's snapshot if this is a pin past the staleness bound, and otherwise null. */
+  Held currentIfStalePin() {
+    return null;
+  }
+
   /** Whether a boolean flag is true for the subject. */
   public boolean isEnabled(String flag, Subject subject) {
     return getBoolean(flag, subject, false);
@@ -137,6 +147,7 @@ public abstract class Flags {
     SortedMap<String, Details> all = new TreeMap<>();
     long now = clock.now();
     Held held = held();
+    Held newest = currentIfStalePin();
     if (held == null || !held.isFresh(now)) {
       staleReads.warnIfClosed();
     }
@@ -145,15 +156,17 @@ public abstract class Flags {
     }
     long unixMillis = clock.wallMillis().getAsLong();
     proposals.readAll(attributes(subject, held), () -> unixMillis);
-    for (Node node : held.snapshot().flags()) {
-      if (!node.isArchived()) {
+    for (Node listed : held.snapshot().flags()) {
+      Held source = Pin.sourceOf(listed.key(), held, newest);
+      Node node = source == held ? listed : source.snapshot().flag(listed.key());
+      if (node != null && !node.isArchived()) {
         Evaluation evaluation =
-            new Evaluation(held.snapshot(), attributes(subject, held), () -> unixMillis);
+            new Evaluation(source.snapshot(), attributes(subject, source), () -> unixMillis);
         Outcome outcome =
-            isDefaultWhenStale(node) && !held.isFresh(now)
+            isDefaultWhenStale(node) && !source.isFresh(now)
                 ? Outcome.STALE
                 : evaluation.decide(node);
-        all.put(node.key(), new Details(outcome, evaluation.bucket(), node, held, now));
+        all.put(node.key(), new Details(outcome, evaluation.bucket(), node, source, now));
       }
     }
     return all;
@@ -173,8 +186,9 @@ public abstract class Flags {
    */
   public String browserFlags(Subject subject, String application) {
     Held held = held();
-    boolean isFresh = held != null && held.isFresh(clock.now());
-    if (!isFresh) {
+    Held newest = currentIfStalePin();
+    long now = clock.now();
+    if (held == null || !held.isFresh(now)) {
       staleReads.warnIfClosed();
     }
     if (held == null || held.visibility() == null) {
@@ -186,17 +200,26 @@ public abstract class Flags {
     long unixMillis = clock.wallMillis().getAsLong();
     Attributes attributes = attributes(subject).inBrowser();
     SortedMap<String, Map<String, Object>> items = new TreeMap<>();
-    for (Node node : held.snapshot().flags()) {
-      if (!held.visibility().shows(node.key(), application)) {
+    for (Node listed : held.snapshot().flags()) {
+      Held source = Pin.sourceOf(listed.key(), held, newest);
+      Node node = source == held ? listed : source.snapshot().flag(listed.key());
+      // In a later snapshot, the flag may have become server-only.
+      if (node == null || !shows(held, node, application) || !shows(source, node, application)) {
         continue;
       }
-      Outcome outcome = new Evaluation(held.snapshot(), attributes, () -> unixMillis).decide(node);
+      Outcome outcome =
+          new Evaluation(source.snapshot(), attributes, () -> unixMillis).decide(node);
       if (outcome.reason() != Reason.FLAG_NOT_FOUND) {
+        boolean isFresh = source.isFresh(now);
         boolean isServed = isFresh || !isDefaultWhenStale(node);
         items.put(node.key(), BrowserFlags.item(node, outcome, isFresh, isServed));
       }
     }
     return BrowserFlags.text(held.version(), attributes.key(), List.copyOf(items.values()));
+  }
+
+  private static boolean shows(Held held, Node flag, String application) {
+    return held.visibility() != null && held.visibility().shows(flag.key(), application);
   }
 
   /** The version of the snapshot; empty before the first one. */
@@ -207,7 +230,7 @@ public abstract class Flags {
 
   /** Reads the clock only if the result depends on it. */
   private Object value(String flag, Subject subject, Predicate<Object> fits) {
-    Held held = held();
+    Held held = heldFor(flag);
     if (held == null) {
       staleReads.warnIfClosed();
       countDefault(flag, null);
@@ -233,7 +256,7 @@ public abstract class Flags {
 
   private Details details(
       String flag, Subject subject, Predicate<Object> fits, boolean isExposureForced) {
-    Held held = held();
+    Held held = heldFor(flag);
     if (held == null) {
       staleReads.warnIfClosed();
       countDefault(flag, null);

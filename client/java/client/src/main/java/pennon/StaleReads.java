@@ -4,11 +4,12 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import pennon.internal.Log;
 
 /**
- * Warns once if a client or its pins are read while stale after a close. The thread that reports
- * stale flags ends with the client.
+ * Warns once of each kind of stale read that the connection's thread cannot report: a read after a
+ * close, which ends that thread, and a read of a pin that was kept.
  */
 final class StaleReads {
   private final AtomicBoolean isLogged = new AtomicBoolean();
+  private final AtomicBoolean isStalePinLogged = new AtomicBoolean();
   private volatile boolean isClosed;
   private volatile boolean checksAge;
 
@@ -27,6 +28,14 @@ final class StaleReads {
   void markClosed() {
     isClosed = true;
     checksAge = true;
+  }
+
+  void warnOfStalePin() {
+    if (!isStalePinLogged.get() && !isStalePinLogged.getAndSet(true)) {
+      Log.warn(
+          "a pin is older than the staleness bound: it follows kill switches but no other change;"
+              + " pin for each request instead of keeping one");
+    }
   }
 
   /** For a read that is stale or has no snapshot. */

@@ -1,6 +1,7 @@
 package pennon.internal.eval;
 
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Set;
 import pennon.Reason;
@@ -144,6 +145,11 @@ public final class Flag {
 
   public boolean isDefaultWhenStale() {
     return defaultWhenStale;
+  }
+
+  /** The keys of the direct prerequisites of a flag that {@link Node#isEnabled is enabled}. */
+  List<String> prerequisites() {
+    return Arrays.stream(policy.prerequisites).map(Prerequisite::flag).toList();
   }
 
   /** Null without targets. */

@@ -1,8 +1,10 @@
 package pennon.internal.eval;
 
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayDeque;
 import java.util.Collection;
 import java.util.Collections;
+import java.util.Deque;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -87,6 +89,52 @@ public final class Snapshot {
   /** Null for an unknown flag. */
   public Node flag(String key) {
     return graph.flags.get(key);
+  }
+
+  /**
+   * Whether a flag, or one that it now needs as a prerequisite, was disabled after an earlier
+   * snapshot. A flag that was archived or deleted counts too. Otherwise, cleaning up after a kill
+   * switch would turn it on again.
+   */
+  public boolean isDisabledSince(Snapshot earlier, String key) {
+    if (key == null || digest.equals(earlier.digest)) {
+      return false;
+    }
+    // Flags can share prerequisites, so a walk without this set could take exponential time.
+    Set<String> seen = new HashSet<>();
+    Deque<String> waiting = new ArrayDeque<>(List.of(key));
+    for (String next = waiting.poll(); next != null; next = waiting.poll()) {
+      PolicyState before = earlier.policyState(next);
+      PolicyState now = policyState(next);
+      boolean isAlwaysAbsent = before == PolicyState.ABSENT && now == PolicyState.ABSENT;
+      if (before == PolicyState.DISABLED || isAlwaysAbsent) {
+        continue;
+      }
+      if (now != PolicyState.ENABLED) {
+        return true;
+      }
+      for (String prerequisite : flag(next).flag.prerequisites()) {
+        if (seen.add(prerequisite)) {
+          waiting.add(prerequisite);
+        }
+      }
+    }
+    return false;
+  }
+
+  private enum PolicyState {
+    /** The flag is unknown, archived or blocked. */
+    ABSENT,
+    DISABLED,
+    ENABLED
+  }
+
+  private PolicyState policyState(String key) {
+    Node node = flag(key);
+    if (node == null || node.blockedBy != null || node.isArchived()) {
+      return PolicyState.ABSENT;
+    }
+    return node.isEnabled() ? PolicyState.ENABLED : PolicyState.DISABLED;
   }
 
   Node segment(String key) {
