@@ -293,10 +293,12 @@ def test_an_inherited_pin_keeps_its_version_and_sends_exposures(cluster, start):
         in_child(job)
     """)
     program.hear()
-    cluster.disable("a")
+    cluster.flag("a", {"enabled": True, "default": {"variant": "off"}}, track=True)
     program.resume()
     assert program.hear() == [True, False]
-    assert program.finish() == ""
+    # A fork loses the proof of the pin's age, so the pin is stale.
+    (warning,) = program.finish().splitlines()
+    assert "a pin is older than the staleness bound" in warning
     assert exposed(cluster) == ["ada"]
 
 

@@ -249,6 +249,7 @@ def test_a_stale_python_pin_reads_as_the_kit_says_and_warns_once(
         bootstrap=json.dumps(PINS["pinned"]).encode(),
         connect_timeout=None,
     ) as client:
+        until(lambda: client.version)
         pinned = client.pin()
         node.is_open.set()
         until(lambda: client.status().fresh)
