@@ -298,6 +298,8 @@ impl Driver {
         {
             emit!(warn, environment = self.environment.as_str(), "{warning}");
         }
+        let counts = self.shared.exposures.counts();
+        counts.mark_reported(self.freshness_log.last());
         let cache = self.cache.as_ref().map(Cache::status);
         if is_news {
             self.shared.report(&self.session, cache, now);

@@ -447,12 +447,13 @@ impl<'a> Page<'a> {
     #[inline(never)]
     fn warn_of_stale_read(self) {
         let counts = self.terms.exposures.counts();
-        let current = self.current.and_then(CurrentSnapshot::get);
-        match current {
-            Some(current) if current.judge_by(self.terms.clock).1 == Freshness::Fresh => {
+        let clock = self.terms.clock;
+        match self.current.and_then(CurrentSnapshot::get) {
+            Some(current) if current.judge_by(clock).1 == Freshness::Fresh => {
                 counts.warn_of_stale_pin();
             }
-            _ => counts.warn_if_stopped(),
+            Some(current) => counts.warn_if_unreported(Some(&current), clock),
+            None => counts.warn_if_unreported(self.held, clock),
         }
     }
 

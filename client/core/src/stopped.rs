@@ -1,6 +1,18 @@
-//! The warning of a client that has stopped. Its background task can no longer report that flags are stale, so a read does.
+//! A stale read warns once, unless the background task has reported this staleness. A known cause chooses the words.
 
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::time::Duration;
+
+use pennon_evaluator::Freshness;
+
+use crate::platform::clock::Clock;
+use crate::snapshot::held::ClientSnapshot;
+
+/// How long a running task may take to report that flags have turned stale. Without it, a read would often come first.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(1);
+
+const UNKNOWN_CAUSE: &str = "flags are stale: the client's background task has not run since they were fresh; look \
+                             for a fork, a paused process, or a blocked runtime or event loop";
 
 /// Why a client gets no more updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,34 +52,55 @@ impl StopCause {
     }
 }
 
-const RUNNING: u8 = 0;
+/// The task found the flags stale or missing, or a read has warned in its place. A client starts like this.
+const REPORTED: u8 = 0;
+/// The task last found the flags fresh.
+const UNREPORTED: u8 = u8::MAX - 1;
+/// A read has warned of a [`StopCause`].
 const WARNED: u8 = u8::MAX;
 
-/// Goes from `RUNNING` to a cause, and then to `WARNED`. It has no lock, so a forked process can use it.
+/// Alternates between `REPORTED` and `UNREPORTED` while the client runs. Then it goes to a cause, and to `WARNED`.
+/// It has no lock, so a forked process can use it.
 #[derive(Debug, Default)]
-pub(crate) struct StopWarning(AtomicU8);
+pub(crate) struct StaleWarning(AtomicU8);
 
-impl StopWarning {
+impl StaleWarning {
+    /// Loads first, so that a call without an effect writes to no shared memory.
+    fn change(&self, from: u8, to: u8) -> bool {
+        self.0.load(Relaxed) == from && self.0.compare_exchange(from, to, Relaxed, Relaxed).is_ok()
+    }
+
+    pub(crate) fn note_report(&self, freshness: Freshness) {
+        match freshness {
+            Freshness::Fresh => self.change(REPORTED, UNREPORTED),
+            Freshness::Stale => self.change(UNREPORTED, REPORTED),
+        };
+    }
+
     /// The first cause stands, because a close is followed by the end of the task and by a drop.
-    pub(crate) fn arm(&self, cause: StopCause) {
-        let _ = self
-            .0
-            .compare_exchange(RUNNING, cause as u8, Relaxed, Relaxed);
+    pub(crate) fn note_stop(&self, cause: StopCause) {
+        let stop = |state| matches!(state, REPORTED | UNREPORTED).then_some(cause as u8);
+        let _ = self.0.fetch_update(Relaxed, Relaxed, stop);
     }
 
-    #[inline]
-    pub(crate) fn is_due(&self) -> bool {
-        !matches!(self.0.load(Relaxed), RUNNING | WARNED)
-    }
-
-    /// Returns the warning to one caller.
-    pub(crate) fn take(&self) -> Option<&'static str> {
-        // Loads first, so that the reads of all threads during an outage write to no shared memory.
-        if !self.is_due() {
-            return None;
+    /// Returns the warning to one caller. `held` is the client's snapshot, which is stale or missing.
+    pub(crate) fn take(
+        &self,
+        held: Option<&ClientSnapshot>,
+        clock: &dyn Clock,
+    ) -> Option<&'static str> {
+        match self.0.load(Relaxed) {
+            REPORTED | WARNED => None,
+            UNREPORTED => {
+                let held = held?;
+                let (age, _) = held.freshness(clock.now());
+                let is_overdue = age > held.bound().saturating_add(REPORT_DELAY_MAX);
+                (is_overdue && self.change(UNREPORTED, REPORTED)).then_some(UNKNOWN_CAUSE)
+            }
+            state => {
+                let cause = StopCause::ALL.into_iter().find(|one| *one as u8 == state)?;
+                self.change(state, WARNED).then(|| cause.warning())
+            }
         }
-        let state = self.0.swap(WARNED, Relaxed);
-        let cause = StopCause::ALL.into_iter().find(|one| *one as u8 == state);
-        cause.map(StopCause::warning)
     }
 }

@@ -212,6 +212,11 @@ impl Connection {
             self.commands
                 .extend(warning.map(|message| Command::Log { message }));
         }
+        // For the same reason, the reads of an edge client do not warn.
+        if !self.is_edge {
+            let counts = flags.recorder.counts();
+            counts.mark_reported(self.freshness_log.last());
+        }
         Ok(())
     }
 

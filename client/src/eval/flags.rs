@@ -218,7 +218,8 @@ fn renew<T>(value: &watch::Sender<T>, change: impl FnOnce(&mut T) -> bool) -> bo
 ///
 /// Cloning is cheap and clones share everything; the stream ends when the last one is dropped. It also ends at
 /// [`Client::close`], with the Tokio runtime, and with the [`BlockingClient`](crate::BlockingClient) that a clone came from.
-/// The first stale read after that logs a warning with the cause.
+/// The first stale read after that logs a warning with the cause. A stale read also warns if the background task does not
+/// run, such as after a fork or on a runtime that nothing drives.
 ///
 /// A client inherited through `fork` reports STALE: create a new one in the child process, with
 /// [`ClientBuilder::inherit`](crate::ClientBuilder::inherit).

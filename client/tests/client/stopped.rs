@@ -1,4 +1,4 @@
-//! A client that has stopped warns once, at its first stale read, and names the likely cause.
+//! A stale read warns once and names the likely cause, unless the background task has reported the staleness.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pennon_client::testing::TestClient;
 use pennon_client::{Client, ClientBuilder, Exposures, Page, StalePolicy, Subject};
+use pennon_evaluator::Freshness;
 use pennon_evaluator::wire::Intent;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -15,6 +16,7 @@ use crate::common::warnings::take_warnings;
 use crate::usage::kit_snapshot;
 
 const PAST_THE_BOUND: Duration = Duration::from_secs(60);
+const TASK_IS_LATE: &str = "background task has not run";
 
 /// A node on loopback with the kit's flags. It has its own runtime, so that it outlives the client's.
 struct Node {
@@ -129,6 +131,8 @@ async fn reads_warn_as_the_kit_says() {
         }
         if case["snapshot"] == "stale" {
             clock.pass(PAST_THE_BOUND);
+            // A running task wakes up, and reports the staleness.
+            tokio::time::sleep(PAST_THE_BOUND).await;
         }
 
         take_warnings();
@@ -166,6 +170,28 @@ fn a_client_whose_runtime_has_ended_warns() {
     let client = Runtime::new().unwrap().block_on(node.client().connect());
     let client = client.unwrap();
     node.expect_one_warning("Tokio runtime", |flag, ada| client.is_enabled(flag, ada));
+}
+
+#[test]
+fn a_client_whose_runtime_is_not_driven_warns() {
+    let node = Node::start();
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build().unwrap();
+    let client = runtime.block_on(node.client().connect()).unwrap();
+    node.expect_one_warning(TASK_IS_LATE, |flag, ada| client.is_enabled(flag, ada));
+}
+
+#[test]
+fn a_read_leaves_the_task_a_moment_to_report() {
+    let node = Node::start();
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build().unwrap();
+    let client = runtime.block_on(node.client().connect()).unwrap();
+    node.clock.pass(Duration::from_millis(10_500));
+    take_warnings();
+    let found = client.evaluate("split", &Subject::new("ada"));
+    assert_eq!(found.freshness(), Freshness::Stale);
+    assert_eq!(take_warnings(), [""; 0]);
 }
 
 #[test]
@@ -233,7 +259,10 @@ fn dropping_a_clone_stops_nothing() {
     node.clock.pass(PAST_THE_BOUND);
     take_warnings();
     blocking.is_enabled("switch", &Subject::new("ada"));
-    assert_eq!(take_warnings(), [""; 0]);
+    // The task's timer does not follow this clock, so the read may find that the task is late.
+    let mut warnings = take_warnings();
+    warnings.retain(|text| !text.contains(TASK_IS_LATE));
+    assert_eq!(warnings, [""; 0]);
 }
 
 #[tokio::test]

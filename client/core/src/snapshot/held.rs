@@ -237,10 +237,15 @@ pub struct FreshnessLog {
 }
 
 impl FreshnessLog {
+    /// What the last call of [`FreshnessLog::warning`] found.
+    pub fn last(&self) -> Freshness {
+        self.last.unwrap_or(Freshness::Stale)
+    }
+
     pub fn warning(&mut self, held: Option<&ClientSnapshot>, now: Duration) -> Option<String> {
         let held = held?;
         let freshness = held.freshness(now).1;
-        if self.last.unwrap_or(Freshness::Stale) == freshness {
+        if self.last() == freshness {
             return None;
         }
         self.last.replace(freshness)?;

@@ -6,15 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use pennon_evaluator::{Decision, FirstFault, Snapshot};
+use pennon_evaluator::{Decision, FirstFault, Freshness, Snapshot};
 use serde::Serialize;
 use smol_str::SmolStr;
 
 use super::shortened;
 use super::table::Table;
 use crate::pins::StalePins;
+use crate::platform::clock::Clock;
 use crate::proposals::Proposals;
-use crate::stopped::{StopCause, StopWarning};
+use crate::snapshot::held::ClientSnapshot;
+use crate::stopped::{StaleWarning, StopCause};
 
 const CAPACITY_MIN: usize = 1_024;
 /// The most flags that are warned about.
@@ -70,7 +72,7 @@ pub struct Counts {
     unknown: Table,
     /// The same before the first snapshot. It is separate, so that valid keys leave room for mistyped ones.
     not_ready: Table,
-    pub(crate) stop: StopWarning,
+    stale_warning: StaleWarning,
     pub(crate) stale_pins: StalePins,
     bulk: AtomicU64,
     lost: AtomicU64,
@@ -86,14 +88,19 @@ impl Counts {
 
     /// Makes the next stale read warn that the client has stopped.
     pub fn mark_stopped(&self, cause: StopCause) {
-        self.stop.arm(cause);
+        self.stale_warning.note_stop(cause);
+    }
+
+    /// Takes the freshness that the background task has just reported. A read warns of any later staleness.
+    pub fn mark_reported(&self, freshness: Freshness) {
+        self.stale_warning.note_report(freshness);
     }
 
     /// For a read that is stale or has no snapshot. The limit on warnings about flags does not apply.
-    #[cold]
-    #[inline(never)]
-    pub(crate) fn warn_if_stopped(&self) {
-        if let Some((warning, warn)) = self.stop.take().zip(self.warn.get()) {
+    pub(crate) fn warn_if_unreported(&self, held: Option<&ClientSnapshot>, clock: &dyn Clock) {
+        if let Some(warning) = self.stale_warning.take(held, clock)
+            && let Some(warn) = self.warn.get()
+        {
             warn(warning);
         }
     }
