@@ -431,15 +431,13 @@ impl<'a> Page<'a> {
     /// Every read begins here, so that a stale one can warn. A page without a snapshot is stale.
     #[inline(always)]
     fn judge(self) -> Judgement {
-        let Some(held) = self.held else {
-            self.warn_of_stale_read();
-            return Judgement {
-                at: Duration::ZERO,
-                freshness: Freshness::Stale,
-            };
+        let (at, freshness) = match self.held {
+            Some(held) => held.judge_by(self.terms.clock), // I5
+            None => (Duration::ZERO, Freshness::Stale),
         };
-        let warn = move || self.warn_of_stale_read();
-        let (at, freshness) = held.judge_noting_stale(self.terms.clock, warn); // I5
+        if freshness == Freshness::Stale {
+            self.warn_of_stale_read();
+        }
         Judgement { at, freshness }
     }
 

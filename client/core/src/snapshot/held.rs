@@ -200,32 +200,18 @@ impl ClientSnapshot {
     /// precise clock is read only when the quick reading does not settle it.
     #[inline]
     pub fn judge_by(&self, clock: &dyn Clock) -> (Duration, Freshness) {
-        self.judge_noting_stale(clock, || {})
-    }
-
-    /// As [`ClientSnapshot::judge_by`]. It calls `on_stale` behind the quick check, so a fresh read does not pay for it.
-    #[inline]
-    pub(crate) fn judge_noting_stale(
-        &self,
-        clock: &dyn Clock,
-        on_stale: impl FnOnce(),
-    ) -> (Duration, Freshness) {
         let at_latest = clock.now_at_latest();
         if self.fresh_until.is_some_and(|until| at_latest <= until) && !self.is_inherited() {
             return (at_latest, Freshness::Fresh); // I5
         }
-        self.judge_precisely(clock, on_stale)
+        self.judge_precisely(clock)
     }
 
     #[cold]
     #[inline(never)]
-    fn judge_precisely(&self, clock: &dyn Clock, on_stale: impl FnOnce()) -> (Duration, Freshness) {
+    fn judge_precisely(&self, clock: &dyn Clock) -> (Duration, Freshness) {
         let now = clock.now();
-        let freshness = self.freshness(now).1;
-        if freshness == Freshness::Stale {
-            on_stale();
-        }
-        (now, freshness)
+        (now, self.freshness(now).1)
     }
 }
 
