@@ -472,10 +472,12 @@ impl Session {
         (bound.is_none() || self.polls.are_on()).then(|| bound.unwrap_or_default())
     }
 
-    /// Whether the client has a state, and another node to try. It may be missing a kill switch meanwhile.
+    /// Whether the client has left a node, and has a choice of others. It may be missing a kill switch meanwhile.
     fn is_in_haste(&self, now: Duration) -> bool {
+        let is_moving = self.held.is_some() && self.attempts > 1;
         // One stream that is given up early is enough. Several would make a client of a busy cluster poll.
-        self.held.is_some() && !self.polls.has_blocked() && self.endpoints.has_untried(now)
+        let streams_work = !self.polls.has_blocked() && !self.polls.are_on();
+        is_moving && streams_work && self.endpoints.has_untried(now)
     }
 
     /// The longest time for a handshake, and for a hello.

@@ -75,7 +75,8 @@ async fn typed_requests_have_the_paths_and_preconditions_of_the_contract() {
         );
     }
 
-    let disabled = during(admin.disable("prod", "a:b"), async || {
+    let once = admin.clone().with_attempts_max(1);
+    let disabled = during(once.disable("prod", "a:b"), async || {
         let request = next(&mut requests).await;
         assert_eq!(request.path, "/v1/environments/prod/flags/a%3Ab:disable");
         assert!(!request.headers.contains_key("if-match"));

@@ -51,7 +51,7 @@ async fn a_silent_url_costs_one_second_once() {
         let (admin, _, mut requests) = three_nodes(door);
         let command = async {
             admin.get(&Resource::flag("dark")).await.unwrap();
-            admin.disable("prod", "dark").await.unwrap();
+            admin.enable("prod", "dark").await.unwrap();
         };
         let ((), seconds) = timed(command, async || {
             next_at(&mut requests, "n2:2").await.json(200, &[], OBJECT);
@@ -151,7 +151,7 @@ async fn a_repeat_awaits_the_attempt_with_the_warnings() {
 #[tokio::test(start_paused = true)]
 async fn a_write_succeeds_when_a_silent_leader_has_been_replaced() {
     let (admin, _, mut requests) = three_nodes(Door::Swallows);
-    let (written, seconds) = timed(admin.disable("prod", "dark"), async || {
+    let (written, seconds) = timed(admin.enable("prod", "dark"), async || {
         let second = next_at(&mut requests, "n2:2").await;
         let third = next_at(&mut requests, "n3:3").await;
         sleep(3 * SECOND).await;
@@ -165,7 +165,7 @@ async fn a_write_succeeds_when_a_silent_leader_has_been_replaced() {
 #[tokio::test(start_paused = true)]
 async fn a_write_on_slow_disks_may_take_most_of_the_timeout() {
     let (admin, _, mut requests) = three_nodes(Door::Open);
-    let (written, seconds) = timed(admin.disable("prod", "dark"), async || {
+    let (written, seconds) = timed(admin.enable("prod", "dark"), async || {
         let first = next_at(&mut requests, "n1:1").await;
         sleep(12 * SECOND).await;
         first.json(200, FINAL, WRITTEN);
@@ -178,7 +178,7 @@ async fn a_write_on_slow_disks_may_take_most_of_the_timeout() {
 async fn quick_refusals_beside_a_silent_node_do_not_use_up_the_attempts() {
     let (admin, _, mut requests) = three_nodes(Door::Swallows);
     let elected_at = Instant::now() + 5 * SECOND;
-    let (written, seconds) = timed(admin.disable("prod", "dark"), async || {
+    let (written, seconds) = timed(admin.enable("prod", "dark"), async || {
         while let Ok(Some(request)) = timeout(20 * SECOND, requests.recv()).await {
             match Instant::now() < elected_at {
                 true => request.problem(503, "no-quorum", "no leader"),
@@ -194,7 +194,7 @@ async fn quick_refusals_beside_a_silent_node_do_not_use_up_the_attempts() {
 async fn only_the_commit_is_hedged_and_the_wait_follows_it() {
     let (admin, _, mut requests) = three_nodes(Door::Swallows);
     let admin = admin.with_ack(Ack::Delivered);
-    let disable = admin.call(ops::DisableFlag::new("prod", "dark"));
+    let disable = admin.call(ops::EnableFlag::new("prod", "dark"));
     let (written, seconds) = timed(disable, async || {
         let commit = next_at(&mut requests, "n2:2").await;
         assert_eq!(commit.query["ack"], "committed");
@@ -217,7 +217,7 @@ async fn only_the_commit_is_hedged_and_the_wait_follows_it() {
 async fn a_wait_that_no_node_answers_is_incomplete() {
     let (admin, _, mut requests) = three_nodes(Door::Swallows);
     let admin = admin.with_ack(Ack::Delivered);
-    let (written, _) = timed(admin.disable("prod", "dark"), async || {
+    let (written, _) = timed(admin.enable("prod", "dark"), async || {
         let commit = next_at(&mut requests, "n2:2").await;
         commit.json(200, FINAL, WRITTEN);
         while let Ok(Some(request)) = timeout(20 * SECOND, requests.recv()).await {
@@ -274,4 +274,58 @@ async fn an_answer_that_keeps_arriving_is_not_requested_again() {
     .await;
     assert!(read.is_ok(), "{read:?}");
     assert!(requests.try_recv().is_err());
+}
+
+fn balancer() -> (Admin, Requests) {
+    let (net, requests) = Net::new();
+    let admin = Admin::new(["http://lb:1"], None, Arc::new(net)).unwrap();
+    (admin.with_seed(5), requests)
+}
+
+// I16
+#[tokio::test(start_paused = true)]
+async fn a_kill_switch_goes_out_on_three_connections_at_once_under_one_key() {
+    let (three_urls, _, at_nodes) = three_nodes(Door::Open);
+    for (admin, mut requests) in [(three_urls, at_nodes), balancer()] {
+        let (written, seconds) = timed(admin.disable("prod", "dark"), async || {
+            let silent = [requests.recv().await, requests.recv().await];
+            let last = requests.recv().await.unwrap();
+            for other in silent.iter().flatten() {
+                let keys = [other, &last].map(|one| &one.headers["idempotency-key"]);
+                assert_eq!(keys[0], keys[1]);
+            }
+            last.json(200, FINAL, WRITTEN);
+            silent
+        })
+        .await;
+        assert_eq!((written.is_ok(), seconds), (true, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_url_gets_another_attempt_after_a_silent_second() {
+    let (admin, mut requests) = balancer();
+    let (read, seconds) = timed(admin.get(&Resource::flag("dark")), async || {
+        let silent = next_at(&mut requests, "lb:1").await;
+        next_at(&mut requests, "lb:1").await.json(200, &[], OBJECT);
+        silent
+    })
+    .await;
+    assert_eq!((read.is_ok(), seconds), (true, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kill_switch_waits_for_nodes_that_are_starting() {
+    let (admin, mut requests) = balancer();
+    let started_at = Instant::now() + 8 * SECOND;
+    let (written, seconds) = timed(admin.disable("prod", "dark"), async || {
+        while let Ok(Some(request)) = timeout(20 * SECOND, requests.recv()).await {
+            match Instant::now() < started_at {
+                true => request.problem(503, "not-ready", "this node is starting"),
+                false => request.json(200, FINAL, WRITTEN),
+            }
+        }
+    })
+    .await;
+    assert_eq!((written.is_ok(), seconds), (true, 8));
 }

@@ -151,6 +151,8 @@ fn status_prefers_a_fresh_node_and_warns_without_one() {
         let said = pennon(status, &stale_url).prints("pay: enabled");
         said.err.contains("a node that lags").then_some(())
     });
+    pennon(status, &stale_url).exits(7);
+    pennon(&format!("{status} --stale"), &stale_url).exits(0);
     let clients = "clients --env prod";
     assert!(pennon(clients, &stale_url).err.contains("a node that lags"));
     let both = format!("{stale_url},{}", fresh.url);

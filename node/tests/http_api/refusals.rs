@@ -523,6 +523,8 @@ async fn every_query_parameter_is_held_to_the_document() {
         for (method, operation) in methods.as_object().unwrap() {
             let parameters = operation["parameters"].as_array();
             let query = parameters.into_iter().flatten();
+            // Any text is a valid reason.
+            let query = query.filter(|parameter| parameter["name"] != "reason");
             for parameter in query.filter(|parameter| parameter["in"] == "query") {
                 let name = parameter["name"].as_str().unwrap();
                 for value in wrong_values(name, &parameter["schema"]) {

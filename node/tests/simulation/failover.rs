@@ -59,11 +59,11 @@ async fn a_leader_that_nobody_can_call_is_replaced_although_it_takes_its_own_wri
     cluster.network.cut(&peer(leader), true);
     let (cut, core) = (Instant::now(), cluster.core(leader).await);
     while core.submit(flag_on(1), WITHIN / 100).await.is_ok() {
-        assert!(cut.elapsed() < Duration::from_secs(5));
+        assert!(cut.elapsed() < Duration::from_secs(2));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert!(
-        cut.elapsed() >= Duration::from_secs(3),
+        cut.elapsed() >= Duration::from_secs(1),
         "{:?}",
         cut.elapsed()
     );

@@ -70,6 +70,31 @@ async fn a_node_without_peer_connections_is_not_ready_while_another_is_fresh() {
     assert!(!is_ready(&cluster, &format!("n{cut}"), "?for=startup").await);
 }
 
+// I16
+#[tokio::test(start_paused = true)]
+async fn a_node_that_loses_its_peers_leaves_the_balancer_within_two_seconds() {
+    let (mut cluster, leader, _) = Cluster::upgraded().await;
+    let cut = format!("n{}", restart_without_peers(&mut cluster, leader).await);
+    pause(2).await;
+    assert!(!serves_ofrep(&cluster, &cut).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_takes_no_survivor_out_of_the_balancer() {
+    let (cluster, leader, _) = Cluster::upgraded().await;
+    let survivors = [1, 2].map(|next| format!("n{}", (leader + next) % 3));
+    for survivor in &survivors {
+        cluster.network.hole(&format!("n{leader}"), survivor, true);
+        cluster.network.hole(survivor, &format!("n{leader}"), true);
+    }
+    for _ in 0..100 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        for survivor in &survivors {
+            assert!(serves_ofrep(&cluster, survivor).await, "{survivor}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn such_a_node_is_ready_again_when_the_others_lose_their_quorum() {
     let (mut cluster, leader, _) = Cluster::upgraded().await;

@@ -56,13 +56,11 @@ impl LogAdapter {
 
     /// Marks the vote as committed again after a restart, if the log shows that its candidate has led.
     ///
-    /// An entry is stored only after a vote for its leader. A node's vote for itself stays as it is: it leads again only
-    /// after a new election, and in a recovered directory that vote has the term of the snapshot.
-    pub(crate) fn recall_leader(&self, node: u64) {
+    /// An entry is stored only after a vote for its leader. If that was this node, it still leads only after a new election.
+    pub(crate) fn recall_leader(&self) {
         let state = self.store.state();
         if let (Some(vote), Some(last)) = (state.vote, state.last)
             && vote.term == last.term
-            && vote.voted_for != Some(node)
         {
             self.store.set_vote_committed(true);
         }
@@ -346,7 +344,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_restart_recalls_the_leader_only_from_an_entry_of_its_term() {
-        for (entry_term, candidate, expected) in [(3, 2, true), (2, 2, false), (3, 0, false)] {
+        for (entry_term, candidate, expected) in [(3, 2, true), (2, 2, false), (3, 0, true)] {
             let disk = MemoryDisk::new();
             let mut log = reopen(disk.clone());
             log.save_vote(&RaftVote::new(3, candidate)).await.unwrap();
@@ -360,7 +358,7 @@ mod tests {
             let append = |store: &dyn LogStore, done| store.append(vec![entry], done);
             log.durable(append).await.unwrap();
             let log = reopen(disk.crash_synced());
-            log.recall_leader(0);
+            log.recall_leader();
             assert_eq!(log.store.state().vote.unwrap().committed, expected);
         }
     }
@@ -397,8 +395,18 @@ mod tests {
             for damaged in ["hard/a", "hard/b"] {
                 for image in [disk.crash_synced(), disk.copy()] {
                     image.overwrite(damaged, &[1; 128]);
-                    let found = reopen(image).read_vote().await.unwrap();
-                    let found = found.as_ref().map(promise);
+                    let identity = LogIdentity {
+                        cluster: 7,
+                        node: 0,
+                    };
+                    let opened = SegmentLog::open(Arc::new(image), LogOptions::default(), identity);
+                    let Ok(opened) = opened else {
+                        // The cut has torn the other slot. A node that does not start casts no vote.
+                        assert!(acknowledged < votes.len());
+                        continue;
+                    };
+                    let found = opened.state().vote;
+                    let found = found.map(|vote| (vote.term, vote.voted_for.unwrap()));
                     assert!(found.is_some() || acknowledged == 0, "cut {cut}");
                     assert!(allowed.contains(&found), "cut {cut}, {damaged}: {found:?}");
                 }

@@ -262,7 +262,7 @@ impl Raft {
                 .save_vote(&RaftVote::new(applied.term, node))
                 .await?;
         }
-        adapter.recall_leader(node);
+        adapter.recall_leader();
         let acknowledged = Arc::<Acknowledged>::default();
         let network = Network {
             acknowledged: acknowledged.clone(),

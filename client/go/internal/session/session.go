@@ -258,10 +258,12 @@ func (s *Session) onTick(now time.Duration) []Effect {
 	}
 }
 
-// isInHaste reports whether the client has a state, and another node to try. It may be missing a kill switch meanwhile.
+// isInHaste reports whether the client has left a node, and has a choice of others. It may be missing a kill switch meanwhile.
 func (s *Session) isInHaste(now time.Duration) bool {
+	isMoving := s.held != nil && s.request.Attempt > 1
 	// One stream that is given up early is enough. Several would make a client of a busy cluster poll.
-	return s.held != nil && s.polls.blocked == 0 && s.endpoints.hasUntried(now)
+	streamsWork := s.polls.blocked == 0 && !s.polls.areOn()
+	return isMoving && streamsWork && s.endpoints.hasUntried(now)
 }
 
 // patience is the longest time for a handshake, and for a hello.

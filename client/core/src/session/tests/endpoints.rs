@@ -359,11 +359,11 @@ fn time_for_silent_node(s: &mut Script, is_tls: bool) -> u64 {
 }
 
 #[test]
-fn a_silent_node_is_left_after_four_seconds_while_another_is_untried() {
+fn a_silent_node_is_left_after_a_second_while_another_is_untried() {
     for is_tls in [false, true] {
         let mut s = Script::holding(3, 5);
         s.fail();
-        assert_eq!(time_for_silent_node(&mut s, is_tls), 4_000, "{is_tls}");
+        assert_eq!(time_for_silent_node(&mut s, is_tls), 1_000, "{is_tls}");
     }
 }
 
@@ -372,7 +372,7 @@ fn after_one_round_of_slow_nodes_each_gets_its_whole_time() {
     let mut s = never_polling(3);
     s.fail();
     let times = [(); 4].map(|()| time_for_silent_node(&mut s, false));
-    assert_eq!(times, [4_000, 10_000, 10_000, 10_000]);
+    assert_eq!(times, [1_000, 10_000, 10_000, 10_000]);
 }
 
 #[test]
@@ -385,7 +385,7 @@ fn failures_before_the_last_fresh_state_do_not_extend_the_wait() {
     s.reopen(0);
     s.pass(1_000);
     s.fail();
-    assert_eq!(time_for_silent_node(&mut s, false), 4_000);
+    assert_eq!(time_for_silent_node(&mut s, false), 1_000);
 }
 
 traces!("endpoints":
@@ -400,7 +400,7 @@ traces!("endpoints":
     a_stale_stream_of_the_only_address_is_opened_anew_now_and_then,
     an_old_proof_is_no_reason_to_leave_for_an_endpoint_that_has_just_failed,
     who_is_there_and_slow_is_spared,
-    a_silent_node_is_left_after_four_seconds_while_another_is_untried,
+    a_silent_node_is_left_after_a_second_while_another_is_untried,
     after_one_round_of_slow_nodes_each_gets_its_whole_time,
     failures_before_the_last_fresh_state_do_not_extend_the_wait,
 );

@@ -245,10 +245,12 @@ public final class Session {
     return attempt.hello != null && attempt.hello.clusterId().equals(held().clusterId());
   }
 
-  /** Whether the client has a snapshot, and another node to try. It may be missing a kill switch. */
+  /** Whether the client has left a node, and has a choice of others. It may miss a kill switch. */
   private boolean isInHaste(long now) {
+    boolean isMoving = held() != null && attempts > 1;
     // One stream that is given up early is enough. Several would make a busy cluster's client poll.
-    return held() != null && !polls.hasBlocked() && endpoints.hasUntried(now);
+    boolean streamsWork = !polls.hasBlocked() && !polls.areOn();
+    return isMoving && streamsWork && endpoints.hasUntried(now);
   }
 
   /** The longest time for a handshake, and for a hello. */
@@ -408,8 +410,9 @@ public final class Session {
     }
     beganAt = now;
     hasOldToken = false;
+    attempts++;
     long dialTime = isInHaste(now) ? Attempt.HASTE : Attempt.DIAL_MAX;
-    attempt = new Attempt(++attempts, isPoll, since != null, dialTime, now);
+    attempt = new Attempt(attempts, isPoll, since != null, dialTime, now);
     effects.add(
         new Effect.Connect(
             attempts, endpoint(), since, held() == null ? null : held().clusterId(), isPoll));
