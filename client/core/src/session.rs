@@ -477,7 +477,8 @@ impl Session {
         let is_moving = self.held.is_some() && self.attempts > 1;
         // One stream that is given up early is enough. Several would make a client of a busy cluster poll.
         let streams_work = !self.polls.has_blocked() && !self.polls.are_on();
-        is_moving && streams_work && self.endpoints.has_untried(now)
+        let has_choice = self.endpoints.has_untried(now) || self.endpoints.may_have_others_behind();
+        is_moving && streams_work && has_choice
     }
 
     /// The longest time for a handshake, and for a hello.

@@ -163,6 +163,11 @@ impl Endpoints {
         others.any(|n| self.all[n].until <= now && !self.tried.contains(&n))
     }
 
+    /// Whether a lone endpoint has only just lost its stream. It is often a load balancer, with other nodes behind it.
+    pub(super) fn may_have_others_behind(&self) -> bool {
+        matches!(self.all[..], [only] if only.failures <= 1)
+    }
+
     /// Turns to the next one and says when it may be tried. Of those that may be tried now it is one
     /// that did not fail, or whose failure is the longest ago; of the others, the first. `began` is
     /// when the last attempt did.

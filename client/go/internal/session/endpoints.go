@@ -128,6 +128,11 @@ func (e *endpoints) hasUntried(now time.Duration) bool {
 	return false
 }
 
+// mayHaveOthersBehind reports whether a lone endpoint has only just lost its stream. It is often a load balancer, with other nodes behind it.
+func (e *endpoints) mayHaveOthersBehind() bool {
+	return len(e.all) == 1 && e.all[0].failures <= 1
+}
+
 // turn moves to the next endpoint and returns when it may be tried. began is when the last attempt did.
 func (e *endpoints) turn(began, now time.Duration) time.Duration {
 	limit := max(began+e.random.between(0.25, unansweredMax), now)

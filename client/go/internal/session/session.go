@@ -263,7 +263,8 @@ func (s *Session) isInHaste(now time.Duration) bool {
 	isMoving := s.held != nil && s.request.Attempt > 1
 	// One stream that is given up early is enough. Several would make a client of a busy cluster poll.
 	streamsWork := s.polls.blocked == 0 && !s.polls.areOn()
-	return isMoving && streamsWork && s.endpoints.hasUntried(now)
+	hasChoice := s.endpoints.hasUntried(now) || s.endpoints.mayHaveOthersBehind()
+	return isMoving && streamsWork && hasChoice
 }
 
 // patience is the longest time for a handshake, and for a hello.

@@ -152,6 +152,14 @@ final class Endpoints {
         .anyMatch(n -> n != current && all[n].skipUntil <= now && !tried.get(n));
   }
 
+  /**
+   * Whether a lone endpoint has only just lost its stream. It is often a load balancer, with other
+   * nodes behind it.
+   */
+  boolean mayHaveOthersBehind() {
+    return all.length == 1 && all[0].failures <= 1;
+  }
+
   /** When another endpoint may be tried; {@link Nanos#NEVER} if there is none. */
   long otherAt() {
     long earliest = NEVER;

@@ -250,7 +250,8 @@ public final class Session {
     boolean isMoving = held() != null && attempts > 1;
     // One stream that is given up early is enough. Several would make a busy cluster's client poll.
     boolean streamsWork = !polls.hasBlocked() && !polls.areOn();
-    return isMoving && streamsWork && endpoints.hasUntried(now);
+    boolean hasChoice = endpoints.hasUntried(now) || endpoints.mayHaveOthersBehind();
+    return isMoving && streamsWork && hasChoice;
   }
 
   /** The longest time for a handshake, and for a hello. */
