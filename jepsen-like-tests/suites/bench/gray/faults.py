@@ -63,7 +63,9 @@ class Scene:
         phases[0][0]()
         self.tasks.append(self.pool.submit(repeat))
 
-    def delay(self, host: Host, calls: str, milliseconds: int) -> subprocess.Popen[bytes]:
+    def delay(
+        self, host: Host, calls: str, milliseconds: int
+    ) -> subprocess.Popen[bytes]:
         """Delays system calls until the returned process ends."""
         pid = self.system.nodes[host].process.pid
         line = f"strace -f -qq -o /dev/null -p {pid} -e trace={calls} -e inject={calls}:delay_enter={milliseconds}ms"
