@@ -266,3 +266,31 @@ test('ten tabs follow a kill switch', { tag: '@core' }, async ({ page, context, 
   await cluster.call('environments/staging/flags/checkout:disable', {});
   for (const tab of tabs) await expect(tab.getByRole('switch')).not.toBeChecked();
 });
+
+test(
+  'a flag is turned off for some subjects, and on again',
+  { tag: '@core' },
+  async ({ page, ui, cluster }) => {
+    await cluster.furnish();
+    await cluster.write(put('policy', 'checkout', ON));
+    await ui.open('flags/checkout');
+    await page.getByRole('link', { name: 'Turn off for some' }).click();
+    await ui.fill('Attribute', 'platform');
+    await ui.fill('Values', 'ios');
+    await ui.inspect('partial-conditions');
+    await ui.click('Review');
+    await expect(page.locator('dialog .lead')).toHaveText('Turns it off where platform is ios.');
+    await ui.fill('Reason', 'INC-7');
+    await ui.inspect('partial-review');
+    await ui.confirm('Turn off');
+    await expect(page.locator('.kill-switch')).toHaveText(/^Off where platform is ios\..*INC-7$/);
+    await ui.inspect('partial-standing');
+    expect(await cluster.variant('u', { platform: 'iOS' })).toBe('off');
+    expect(await cluster.variant('u', { platform: 'web' })).toBe('on');
+
+    await ui.click('Turn on for them');
+    await ui.confirm('Turn on');
+    await expect(page.locator('.kill-switch')).toHaveCount(0);
+    expect(await cluster.variant('u', { platform: 'iOS' })).toBe('on');
+  },
+);

@@ -29,6 +29,7 @@ mod members;
 mod metrics;
 mod next_step;
 mod overlays;
+mod partial_kill_switches;
 mod pauses;
 mod pending;
 mod phases;
@@ -57,7 +58,8 @@ use pennon_evaluator::{
 
 use crate::machine::{Machine, UNPACKED_LEN_MAX};
 use crate::model::command::{
-    Batch, CompiledChange, Item, Kind, ObjectId, Outcome, Refusal, Verdict, Write, WriteResult,
+    Batch, CompiledChange, Item, Kind, ObjectId, Origin, Outcome, Refusal, Verdict, Write,
+    WriteResult,
 };
 use crate::model::deduplication::Known;
 use crate::model::level;
@@ -394,12 +396,13 @@ impl DraftBatch {
             if asked.operation == Operation::Rely {
                 continue; // It holds (`fallen`).
             }
-            self.resolve(at as u32, asked, &mut decided)?;
+            self.resolve(at as u32, asked, &request.origin, &mut decided)?;
         }
         visibility::update(self, request.onto.is_some(), &mut decided);
         previews::update(self, &mut decided);
         tokens::leave_deleted_environments(&self.machine, &mut decided);
         overlays::update(self, request, authority, &mut decided)?;
+        partial_kill_switches::sign(self, &request.origin, &mut decided);
         metrics::check(self, &decided)?;
         guards::check(self, &decided, authority, request.onto.is_some())?;
         phases::update(self, request.onto.is_some(), &mut decided)?;
@@ -473,6 +476,7 @@ impl DraftBatch {
         &self,
         at: u32,
         asked: &RequestedWrite,
+        origin: &Origin,
         decided: &mut Decided,
     ) -> Result<(), Refusal> {
         let object = &asked.object;
@@ -525,6 +529,12 @@ impl DraftBatch {
             }
             Operation::Delete => None,
             Operation::Rely => return Ok(()),
+            Operation::DisableFor(when) => {
+                let text = partial_kill_switches::disabled_for(self, origin, object, when)?;
+                decided.switched.insert(object.clone());
+                decided.switched.insert(object.sibling(Kind::Policy));
+                Some(text)
+            }
             Operation::Enable(on) => match switches::switched(&self.machine, object, *on)? {
                 Some(text) => {
                     decided.switched.insert(object.clone());
@@ -553,7 +563,7 @@ impl DraftBatch {
         limits: &Limits,
     ) -> Result<Vec<CompiledChange>, Refusal> {
         let mut changes = Vec::new();
-        for (environment, key, cause) in affected(next, &decided.writes) {
+        for (environment, key, cause) in affected(&self.machine, next, &decided.writes) {
             if let Some(edited) = decided.edited.get(&cause) {
                 changes.push(edited.clone());
                 continue;
@@ -640,7 +650,7 @@ struct Decided {
     compiled: Vec<CompiledChange>,
     unchanged: Vec<WriteResult>,
     index: BTreeMap<ObjectId, u32>,
-    /// Policies that nobody wrote: they are only switched on or off.
+    /// Policies that nobody wrote: they are only switched on or off. Also the records of a disable for some subjects.
     switched: BTreeSet<ObjectId>,
     /// Policies in which the rule of a rollout gets other conditions.
     retargeted: BTreeSet<ObjectId>,
@@ -668,6 +678,7 @@ impl Decided {
                         | Kind::Watermark
                         | Kind::AppliedFile
                         | Kind::Overlay
+                        | Kind::PartialKillSwitch
                 )
         })
     }

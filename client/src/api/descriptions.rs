@@ -48,6 +48,8 @@ api_types! {
         kill_switch?: String,
         /// The same as fields.
         turned_off?: TurnedOff,
+        /// Its kill switches for some subjects. They come before its targets and rules.
+        turned_off_for?: Vec<TurnedOffFor>,
         /// Who gets the feature.
         status?: AudienceStatus,
         /// What it serves while it is on, in a few words.
@@ -95,6 +97,18 @@ api_types! {
         reason?: String,
         /// Always true: every kill switch stays until someone ends it.
         held: bool,
+    }
+
+    /// A kill switch for some subjects.
+    struct TurnedOffFor {
+        /// Its clauses, which also end it.
+        when: Vec<serde_json::Value>,
+        /// The same in words.
+        condition: String,
+        /// Who disabled the flag for them, when and why.
+        record: TurnedOff,
+        /// All of that in one line.
+        text: String,
     }
 
     /// Something that is happening to a flag.

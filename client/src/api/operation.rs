@@ -359,7 +359,7 @@ pub(crate) fn collection_path(kind: &str, environment: Option<&str>) -> String {
     let plural = match kind {
         "policy" => "policies".into(),
         "pending" => "pending-changes".into(),
-        "kill-switch" => "kill-switches".into(),
+        "kill-switch" | "partial-kill-switch" => format!("{kind}es"),
         _ => format!("{}s", segment(kind)),
     };
     match environment {

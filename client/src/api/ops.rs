@@ -66,13 +66,16 @@ operations! {
     /// Enables a flag.
     EnableFlag "enableFlag": Write Post "/v1/environments/{environment}/flags/{flag}:enable"
         new(environment: &str, flag: &str) -> Written;
+    /// Ends the kill switch that has turned a flag off for some subjects.
+    EnableFlagFor "enableFlagFor": Write Post "/v1/environments/{environment}/flags/{flag}:enable-for"
+        new(environment: &str, flag: &str; subjects: SubjectConditions) -> ChangesWritten;
     /// Disables a flag, so that it serves its off variant.
     DisableFlag "disableFlag": Write Post "/v1/environments/{environment}/flags/{flag}:disable"
         new(environment: &str, flag: &str) -> Written;
     /// Edits the targeting of a flag. [`TargetingEdits::new`] has an example.
     EditFlag "editFlag": Write Post "/v1/environments/{environment}/flags/{flag}:edit"
         new(environment: &str, flag: &str; edits: TargetingEdits) -> ChangesWritten;
-    /// Disables several flags in one version.
+    /// Disables flags in one version, for all subjects or for some.
     DisableFlags "disableFlags": Write Post "/v1/environments/{environment}/flags:disable"
         new(environment: &str; flags: FlagSelection) -> ChangesWritten;
     /// Disables the flags that the firing alerts of a notification name.

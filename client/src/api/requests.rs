@@ -34,6 +34,15 @@ api_types! {
         tag?: String,
         /// And those of this project. With `tag`, a flag needs both.
         project?: String,
+        /// Disables them only for the subjects that match all of these clauses. They ignore case, and take no segments.
+        when?: Vec<serde_json::Value>,
+    }
+
+    /// Some subjects of a flag.
+    #[serde(deny_unknown_fields)]
+    struct SubjectConditions {
+        /// Clauses as in a rule. `values` may also be text, separated by commas.
+        when: Vec<serde_json::Value>,
     }
 
     /// An object and its value.

@@ -21,7 +21,7 @@ static PARTS: &[Part] = parts![
     "pages/segments.js" "pages/tokens.js" "pages/webhooks.js"
     "ui/controls.js" "ui/description.js" "ui/draft.js" "ui/health.js" "ui/layout.js" "ui/plots.js" "ui/review.js"
     "builder/suggestions.js" "pages/cleanup.js" "pages/subject.js" "ui/bulk.js" "ui/filters.js" "ui/findings.js" "ui/palette.js" "ui/picker.js"
-    "ui/snippet.js" "ui/subject.js" "ui/switch.js"
+    "ui/snippet.js" "ui/subject.js" "ui/switch.js" "ui/partial-switch.js"
     "ui/followers.js" "ui/rights.js" "pages/usage.js" "ui/chart.js" "ui/live-review.js" "ui/movers.js"
     "pages/incident.js" "pages/overview.js" "ui/agenda.js" "ui/ramp.js" "ui/saved.js" "ui/sentences.js"
     "builder/actions.js" "builder/times.js" "ui/columns.js" "ui/difference.js" "ui/icons.js" "ui/menu.js"

@@ -133,9 +133,9 @@ impl<'a> Basis<'a> {
     /// Any other change in that moment has the same result as one that comes right after the write.
     pub fn preconditions(&self) -> Vec<RequestedWrite> {
         let mut kinds = vec![Kind::Policy, Kind::Flag, Kind::KillSwitch];
-        // A leader of the previous release does not know this kind.
+        // A leader of the previous release does not know these kinds.
         if self.view.level() >= FEATURE_LEVEL {
-            kinds.push(Kind::Overlay);
+            kinds.extend([Kind::Overlay, Kind::PartialKillSwitch]);
         }
         let objects = self
             .policies()
@@ -228,7 +228,13 @@ fn inputs(view: &Machine, writes: &BTreeMap<ObjectId, PendingWrite>) -> BTreeSet
             match key.kind() {
                 StateKind::Flag => {
                     let policy = ObjectId::policy(environment.clone(), key.key());
-                    let kinds = [Kind::Policy, Kind::Flag, Kind::KillSwitch, Kind::Overlay];
+                    let kinds = [
+                        Kind::Policy,
+                        Kind::Flag,
+                        Kind::KillSwitch,
+                        Kind::Overlay,
+                        Kind::PartialKillSwitch,
+                    ];
                     found.extend(kinds.map(|kind| policy.sibling(kind)));
                 }
                 StateKind::Segment => {

@@ -122,7 +122,9 @@ impl Caller {
                 AppliedFile::subject(object).is_some_and(|(_, object)| self.may_write(&object))
             }
             // An undo brings back a record with its policy.
-            (TokenKind::Writer, Kind::KillSwitch) => self.may_write(&object.sibling(Kind::Policy)),
+            (TokenKind::Writer, Kind::KillSwitch | Kind::PartialKillSwitch) => {
+                self.may_write(&object.sibling(Kind::Policy))
+            }
             (TokenKind::Writer, kind) if KindSpec::of(kind).write_requires_admin(object.key()) => {
                 false
             }

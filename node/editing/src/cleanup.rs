@@ -9,6 +9,7 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
 use crate::managed::Owners;
+use crate::partial_kill_switches;
 use crate::stored::{document, served_policy};
 
 /// Across environments, the first of these that any one of them reports counts.
@@ -140,6 +141,9 @@ impl Survey<'_> {
         for environment in view.environments() {
             let object = ObjectId::policy(environment.clone(), key);
             found.extend(pending(&object));
+            if let Some(audiences) = partial_kill_switches::exceptions(view, &object) {
+                found.insert(format!("a kill switch in {environment} {audiences}"));
+            }
             if let Some(policy) = served_policy(view, &object) {
                 let owners = Owners::of(view, &object, &policy.rules).0;
                 found.extend(

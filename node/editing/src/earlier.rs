@@ -78,8 +78,9 @@ impl Earlier {
             {
                 if object.kind() == Kind::Policy {
                     unvisited.push(object.sibling(Kind::Overlay));
+                    unvisited.push(object.sibling(Kind::PartialKillSwitch));
                 }
-                if object.kind() != Kind::Overlay {
+                if !matches!(object.kind(), Kind::Overlay | Kind::PartialKillSwitch) {
                     unvisited.extend(used_by(&object, &then.1));
                 }
                 needed.insert(object, then);

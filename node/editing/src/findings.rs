@@ -182,7 +182,8 @@ pub fn releases(
             Obstacle::Suspended if let Some(step) = served_step(view, change) => (
                 Severity::Warning,
                 format!(
-                    "It stays at {step}, and its flag is on. Cancel it, or: pennon pending resume {key}"
+                    "It stays at {step}, and its flag is on. Cancel it, or: \
+                     pennon pending resume {key}"
                 ),
             ),
             Obstacle::Suspended => (

@@ -6,7 +6,8 @@
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
     AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
-    KillSwitch, Metric, Overlay, PauseRecord, PendingChange, Predecessor, Watermark, Webhook,
+    KillSwitch, Metric, Overlay, PartialKillSwitches, PauseRecord, PendingChange, Predecessor,
+    Watermark, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -304,6 +305,18 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         exported: false,
         command: "overlay",
         about: "Show what running rollouts serve in place of their policies",
+    },
+    KindSpec {
+        kind: Kind::PartialKillSwitch,
+        plural: "partial-kill-switches",
+        key_parameter: "flag",
+        schema: "PartialKillSwitches",
+        generate: Some(SchemaGenerator::subschema_for::<PartialKillSwitches>),
+        value_len_max: 0,
+        access: Access::Actions,
+        exported: false,
+        command: "partial-kill-switch",
+        about: "Show the flags that are off for some subjects",
     },
 ];
 

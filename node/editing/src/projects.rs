@@ -115,7 +115,7 @@ pub(crate) fn users_of(
     let used = match object.kind() {
         Kind::Flag => ObjectId::policy(environment.clone(), object.key_arc()),
         Kind::Policy | Kind::Segment => object.clone(),
-        Kind::Overlay => object.sibling(Kind::Policy),
+        Kind::Overlay | Kind::PartialKillSwitch => object.sibling(Kind::Policy),
         _ => return BTreeMap::new(),
     };
     let mut users = BTreeMap::new();

@@ -160,7 +160,7 @@ pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<Stri
     found
 }
 
-/// The objects that decide what a flag serves in an environment now: its policy, definition, kill switch and
+/// The objects that decide what a flag serves in an environment now: its policy, definition, kill switches and
 /// overlay, its segments, and the same of its prerequisites.
 pub fn inputs(view: &Machine, environment: &EnvironmentKey, flag: &str) -> BTreeSet<ObjectId> {
     let mut found = BTreeSet::new();
@@ -169,8 +169,13 @@ pub fn inputs(view: &Machine, environment: &EnvironmentKey, flag: &str) -> BTree
         if !found.insert(policy.clone()) {
             continue;
         }
-        found
-            .extend([Kind::Flag, Kind::KillSwitch, Kind::Overlay].map(|kind| policy.sibling(kind)));
+        let beside = [
+            Kind::Flag,
+            Kind::KillSwitch,
+            Kind::Overlay,
+            Kind::PartialKillSwitch,
+        ];
+        found.extend(beside.map(|kind| policy.sibling(kind)));
         let segments = segments_below(view, &policy).into_iter();
         found.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
         let needed = self::policy(view, &policy).into_iter();

@@ -161,6 +161,18 @@ impl ChangeSet<'_> {
         if let more @ 1.. = disables.count() {
             notes.push(format!("{more} more flags serve their off variant"));
         }
+        for write in self.writes.iter().take(WARNINGS_MAX) {
+            if let Operation::DisableFor(when) = &write.operation
+                && let policy = write.object.sibling(Kind::Policy)
+                && let Some(value) = lint::off_value(&objects, &policy, true)
+            {
+                let audience = crate::partial_kill_switches::audience(when);
+                notes.push(format!(
+                    "{} serves {value} where {audience}",
+                    place(&policy)
+                ));
+            }
+        }
         Vec::from_iter(notes.into_iter().map(|text| Code::Note.warning(text)))
     }
 
@@ -250,6 +262,15 @@ impl ChangeSet<'_> {
         // A restore names the policies that it leaves off when it adapts the backup.
         if self.is_restore {
             return found;
+        }
+        for policy in values.keys().filter(|object| object.kind() == Kind::Policy) {
+            for switch in before.partial_kill_switches(policy).0.values() {
+                found.push(Code::KillSwitch.warning(format!(
+                    "{} stays {}",
+                    place(policy),
+                    crate::partial_kill_switches::in_words(switch)
+                )));
+            }
         }
         let lifted = BTreeSet::from_iter(lifted.iter().map(|one| &one.policy));
         let others = values

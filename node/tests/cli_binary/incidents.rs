@@ -1,6 +1,7 @@
 //! Kill switches against files, imports, restores and undos, and an environment at an earlier time.
 
 mod lifts;
+mod partial;
 mod periods;
 mod schedules;
 mod warnings;

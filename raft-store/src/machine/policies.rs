@@ -9,7 +9,7 @@ use pennon_evaluator::document::{Document, Flag, Policy};
 use super::Machine;
 use crate::model::command::{Kind, ObjectId};
 use crate::model::level::{FEATURE_LEVEL, Planted};
-use crate::model::values::{Overlay, PendingChange, StoredValue};
+use crate::model::values::{Overlay, PartialKillSwitches, PendingChange, StoredValue};
 
 impl Machine {
     /// The open rollout of a policy that has taken a step, with its key.
@@ -51,6 +51,15 @@ impl Machine {
             Some(found) => Overlay::parse(&found.value).ok(),
             None => self.split_in_memory(policy).map(|(_, overlay)| overlay),
         }
+    }
+
+    /// For whom a policy is off. Neither form of the policy has these, so whatever says what subjects get adds them.
+    pub fn partial_kill_switches(&self, policy: &ObjectId) -> PartialKillSwitches {
+        let Some(found) = self.object(&policy.sibling(Kind::PartialKillSwitch)) else {
+            return PartialKillSwitches::default();
+        };
+        // The planner has checked it, and a value that it is about to refuse counts as none.
+        serde_json::from_str(&found.value).unwrap_or_default()
     }
 
     /// Whether the previous release has left the step of a running rollout in this policy.

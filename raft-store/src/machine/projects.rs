@@ -26,7 +26,9 @@ impl Machine {
     pub fn project_of(&self, object: &ObjectId) -> Option<String> {
         match object.kind() {
             Kind::Flag | Kind::Segment => project_in(&self.object(object)?.value),
-            Kind::Policy | Kind::Overlay => self.project_of(&ObjectId::flag(object.key_arc())),
+            Kind::Policy | Kind::Overlay | Kind::PartialKillSwitch => {
+                self.project_of(&ObjectId::flag(object.key_arc()))
+            }
             _ => None,
         }
     }

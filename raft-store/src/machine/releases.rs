@@ -235,7 +235,7 @@ impl Machine {
     /// The environments in which a write of this object can change what is served. For a flag, previews do not count.
     pub fn served_by(&self, object: &ObjectId) -> Vec<EnvironmentKey> {
         let is_affected = |environment: &&EnvironmentKey| match object.kind() {
-            Kind::Policy | Kind::Overlay | Kind::Segment => {
+            Kind::Policy | Kind::Overlay | Kind::PartialKillSwitch | Kind::Segment => {
                 object.environment() == Some(environment)
             }
             Kind::Environment => object.key() == environment.as_str(),

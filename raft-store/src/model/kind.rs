@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::level::{FEATURE_LEVEL, FLOOR};
 use super::values::{
     AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
-    KillSwitch, MemberRecord, Metric, Overlay, PauseRecord, PendingChange, Predecessor,
-    StoredValue, Watermark, Webhook, check_event_name,
+    KillSwitch, MemberRecord, Metric, Overlay, PartialKillSwitches, PauseRecord, PendingChange,
+    Predecessor, StoredValue, Watermark, Webhook, check_event_name,
 };
 
 /// One row of the table.
@@ -224,6 +224,14 @@ object_kinds! {
         check_key: check_key::<FlagKey>,
         check_value: |_, json| Overlay::parse(json).map(drop),
     },
+    /// For whom the policy with the same key is off.
+    PartialKillSwitch => KindSpec {
+        name: "partial-kill-switch",
+        scoped: true,
+        level: FEATURE_LEVEL,
+        check_key: check_key::<FlagKey>,
+        check_value: |_, json| PartialKillSwitches::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -248,6 +256,7 @@ impl Kind {
                 | Self::Watermark
                 | Self::AppliedFile
                 | Self::Overlay
+                | Self::PartialKillSwitch
         )
     }
 

@@ -88,6 +88,8 @@ pub enum Operation {
     Members(Arc<MemberEdit>),
     /// Act on a pending change. Only a cancellation or a sparing can have other changes beside it.
     Pending(Arc<PendingAction>),
+    /// Add a partial kill switch for the subjects that match these clauses, beside those that stand.
+    DisableFor(Arc<Vec<serde_json::Value>>),
 }
 
 impl Operation {
@@ -97,7 +99,12 @@ impl Operation {
             Self::Pending(action) => {
                 matches!(**action, PendingAction::Cancel | PendingAction::RollBack(_))
             }
-            other => *other == Self::Enable(false),
+            other => other.is_disable(),
         }
+    }
+
+    /// Whether it turns a flag off, for all subjects or for some.
+    pub fn is_disable(&self) -> bool {
+        matches!(self, Self::Enable(false) | Self::DisableFor(_))
     }
 }

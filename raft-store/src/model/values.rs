@@ -10,6 +10,7 @@ mod guard;
 mod kill_switch;
 mod metric;
 mod overlay;
+mod partial_kill_switch;
 mod pause;
 mod pending;
 mod pending_write;
@@ -27,8 +28,9 @@ use serde_path_to_error::Segment;
 
 pub use self::{
     alert::*, applied_file::*, autopilot::*, canary::*, erasure::*, experiment::*, guard::*,
-    kill_switch::*, metric::*, overlay::*, pause::*, pending::*, pending_write::*, predecessor::*,
-    query_range::unreadable_range, ramp::*, retention::*, sums::*, watermark::*, webhook::*,
+    kill_switch::*, metric::*, overlay::*, partial_kill_switch::*, pause::*, pending::*,
+    pending_write::*, predecessor::*, query_range::unreadable_range, ramp::*, retention::*,
+    sums::*, watermark::*, webhook::*,
 };
 
 /// The value of an object kind.

@@ -25,6 +25,9 @@ pub(super) fn check(
     for write in &decided.writes {
         let (object, value) = (&write.object, write.value.as_deref());
         let is_disabled = || {
+            if object.kind() == Kind::PartialKillSwitch {
+                return decided.switched.contains(object);
+            }
             decided.switched.contains(object)
                 && value.and_then(document::is_enabled) == Some(false)
                 && is_kill_switch(before, object)

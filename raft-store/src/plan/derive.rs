@@ -3,6 +3,7 @@
 //!
 //! Pure functions of the source configuration after the writes.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::{
@@ -10,10 +11,11 @@ use pennon_evaluator::{
     References, SegmentKey, SegmentPolicy, StateKey, StateKind, TargetingPolicy, Version,
 };
 
+use super::partial_kill_switches;
 use crate::machine::Machine;
 use crate::model::command::{CompiledChange, Kind, ObjectId, Write};
 use crate::model::level::Planted;
-use crate::model::values::Overlay;
+use crate::model::values::{Overlay, PartialKillSwitches, StoredValue};
 
 /// A compile fault and the object it is in.
 pub(super) enum StateFault {
@@ -22,6 +24,7 @@ pub(super) enum StateFault {
 
 /// The states that these writes can change, each with the write that does.
 pub(super) fn affected(
+    before: &Machine,
     next: &Machine,
     writes: &[Write],
 ) -> Vec<(EnvironmentKey, StateKey, ObjectId)> {
@@ -33,6 +36,19 @@ pub(super) fn affected(
         match write.object.environment() {
             Some(environment) => {
                 found.insert((environment.clone(), key), write.object.clone());
+                if write.object.kind() != Kind::Policy {
+                    continue;
+                }
+                let prerequisites = partial_kill_switches::prerequisites_to_recompile(
+                    [before, next],
+                    environment,
+                    &write.object,
+                );
+                for key in prerequisites.iter().filter_map(state_key) {
+                    found
+                        .entry((environment.clone(), key))
+                        .or_insert_with(|| write.object.clone());
+                }
             }
             None => {
                 for environment in next.environments() {
@@ -80,23 +96,37 @@ pub(super) fn compile_checked(
     limits: &Limits,
     is_switch: bool,
 ) -> Result<Option<Extended<EvaluationState>>, StateFault> {
-    if overlay_of(next, environment, key).is_none() {
-        return compile_under(next, environment, key, changed_at, limits, None);
+    let bare = Layers::default();
+    if Layers::of(next, environment, key) == bare {
+        return compile_under(next, environment, key, changed_at, limits, bare);
     }
     if !is_switch && !next.features().has(Planted::SkipsBareCheck) {
-        compile_under(next, environment, key, changed_at, limits, None)?;
+        compile_under(next, environment, key, changed_at, limits, bare)?;
     }
     compile_state(next, environment, key, changed_at, &Limits::GREATEST)
 }
 
-fn overlay_of<'a>(
-    machine: &'a Machine,
-    environment: &EnvironmentKey,
-    key: &StateKey,
-) -> Option<&'a str> {
-    let flag = key.as_flag()?;
-    let object = ObjectId::unchecked(Kind::Overlay, Some(environment.clone()), flag.shared());
-    machine.object(&object).map(|found| &*found.value)
+/// The texts of the objects that the compiler lays over a policy, in this order.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct Layers<'a> {
+    overlay: Option<&'a str>,
+    partial_kill_switches: Option<&'a str>,
+}
+
+impl<'a> Layers<'a> {
+    fn of(machine: &'a Machine, environment: &EnvironmentKey, key: &StateKey) -> Self {
+        let Some(flag) = key.as_flag() else {
+            return Self::default();
+        };
+        let text = |kind| {
+            let object = ObjectId::unchecked(kind, Some(environment.clone()), flag.shared());
+            machine.object(&object).map(|found| &*found.value)
+        };
+        Self {
+            overlay: text(Kind::Overlay),
+            partial_kill_switches: text(Kind::PartialKillSwitch),
+        }
+    }
 }
 
 fn compile_state(
@@ -106,8 +136,8 @@ fn compile_state(
     changed_at: Version,
     limits: &Limits,
 ) -> Result<Option<Extended<EvaluationState>>, StateFault> {
-    let overlay = overlay_of(next, environment, key);
-    compile_under(next, environment, key, changed_at, limits, overlay)
+    let layers = Layers::of(next, environment, key);
+    compile_under(next, environment, key, changed_at, limits, layers)
 }
 
 fn compile_under(
@@ -116,7 +146,7 @@ fn compile_under(
     key: &StateKey,
     changed_at: Version,
     limits: &Limits,
-    overlay: Option<&str>,
+    layers: Layers<'_>,
 ) -> Result<Option<Extended<EvaluationState>>, StateFault> {
     let references = GroundReferences {
         machine: next,
@@ -135,12 +165,22 @@ fn compile_under(
             let Some(config_object) = next.object(&flag_id) else {
                 return Ok(None);
             };
-            let config = Extended::<FlagConfig>::parse(&flag, &config_object.value)
+            let mut definition = Cow::Borrowed(&*config_object.value);
+            let mut served = Cow::Borrowed(&*policy_object.value);
+            if let Some(overlay) = layers.overlay {
+                served = Overlay::served_text(&served, overlay)
+                    .map_err(in_policy)?
+                    .into();
+            }
+            if let Some(switches) = layers.partial_kill_switches {
+                let switches = PartialKillSwitches::parse(switches).map_err(in_policy)?;
+                let texts = [&*definition, &*served];
+                let laid = partial_kill_switches::laid_over(next, &policy_id, &switches, texts);
+                [definition, served] = laid.map_err(in_policy)?.map(Cow::Owned);
+            }
+            let config = Extended::<FlagConfig>::parse(&flag, &definition)
                 .map_err(|faults| StateFault::In(flag_id, faults))?;
-            let served = overlay.map(|overlay| Overlay::served_text(&policy_object.value, overlay));
-            let served = served.transpose().map_err(in_policy)?;
-            let text = served.as_deref().unwrap_or(&policy_object.value);
-            let policy = Extended::<TargetingPolicy>::parse(text).map_err(in_policy)?;
+            let policy = Extended::<TargetingPolicy>::parse(&served).map_err(in_policy)?;
             let (config_at, policy_at) = (config_object.version, policy_object.version);
             policy.compile(
                 &config,
@@ -220,7 +260,7 @@ pub(super) fn users_left(before: &Machine, next: &Machine, write: &Write) -> Vec
             }
             users
         }
-        (Kind::Overlay, _) => Vec::new(),
+        (Kind::Overlay | Kind::PartialKillSwitch, _) => Vec::new(),
         (_, Some(environment)) if deleted => broken_users(next, environment, object, true),
         _ => Vec::new(),
     }
@@ -280,7 +320,7 @@ fn broken_users(
 
 fn state_key(object: &ObjectId) -> Option<StateKey> {
     match object.kind() {
-        Kind::Flag | Kind::Policy | Kind::Overlay => {
+        Kind::Flag | Kind::Policy | Kind::Overlay | Kind::PartialKillSwitch => {
             StateKey::new(StateKind::Flag, object.key()).ok()
         }
         Kind::Segment => StateKey::new(StateKind::Segment, object.key()).ok(),

@@ -105,6 +105,11 @@ pub(super) fn update(
     for policy in stopped {
         others.stop(policy);
     }
+    for write in request.changes() {
+        if matches!(write.operation, Operation::DisableFor(_)) {
+            others.stop_for_some(&write.object.sibling(Kind::Policy));
+        }
+    }
     // The scheduler only deletes sign-ins that have ended.
     if *request.origin.actor != *PendingChange::SCHEDULER {
         let deleted = values
@@ -349,6 +354,15 @@ impl<'a> Others<'a> {
             for segment in RuleShare::segments(&self.draft.machine, policy) {
                 self.each_on(&segment, |other| other.interrupt(&why));
             }
+        }
+    }
+
+    /// The flag stays on, so a rollout needs no enable to resume.
+    fn stop_for_some(&mut self, policy: &ObjectId) {
+        let why = format!("{} was disabled for some subjects", policy.key());
+        self.each_on(policy, |other| other.interrupt(&why));
+        for segment in RuleShare::segments(&self.draft.machine, policy) {
+            self.each_on(&segment, |other| other.interrupt(&why));
         }
     }
 

@@ -226,8 +226,10 @@ fn in_deleted_environments(
             && value.is_none()
             && let Ok(environment) = object.key().parse()
         {
-            let own = machine.objects(Kind::KillSwitch, Some(&environment), None);
-            records.extend(own.map(|(record, _)| record.clone()));
+            for kind in [Kind::KillSwitch, Kind::PartialKillSwitch] {
+                let own = machine.objects(kind, Some(&environment), None);
+                records.extend(own.map(|(record, _)| record.clone()));
+            }
         }
     }
     records

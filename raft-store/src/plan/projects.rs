@@ -176,7 +176,7 @@ impl<'a> Rights<'a> {
         let is_on_call = |name: &str| self.token.is_on_call(name);
         match (&write.operation, object.kind()) {
             (Operation::Pending(action), _) => self.check_action(object, action),
-            (Operation::Enable(false), Kind::Policy)
+            (Operation::Enable(false), Kind::Policy) | (Operation::DisableFor(_), _)
                 if object
                     .environment()
                     .is_some_and(|key| is_on_call(key.as_str())) =>
@@ -311,7 +311,11 @@ impl<'a> Rights<'a> {
             false => projects,
         };
         match object.kind() {
-            Kind::Flag | Kind::Policy | Kind::KillSwitch | Kind::Overlay => of_flag(object.key()),
+            Kind::Flag
+            | Kind::Policy
+            | Kind::KillSwitch
+            | Kind::Overlay
+            | Kind::PartialKillSwitch => of_flag(object.key()),
             // An edit of members creates a missing segment without a project.
             Kind::Segment => or_unassigned(self.texts(object).map(project_in).collect()),
             Kind::Experiment => {

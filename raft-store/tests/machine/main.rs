@@ -20,6 +20,7 @@ mod large;
 mod levels;
 mod markers;
 mod origins;
+mod partial_kill_switches;
 mod pending;
 mod projects;
 mod property;

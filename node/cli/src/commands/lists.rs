@@ -8,11 +8,14 @@ use pennon_client::api::{
     Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Origin, Token, ops,
 };
 use pennon_editing::edits::list;
+use pennon_editing::partial_kill_switches;
 use pennon_editing::present::{diff, words};
 pub(crate) use pennon_editing::time::moment;
 use pennon_evaluator::Setting;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::values::{AlertRecord, ExperimentConfig, KillSwitch, Ramp};
+use pennon_raft_store::values::{
+    AlertRecord, ExperimentConfig, KillSwitch, PartialKillSwitches, Ramp,
+};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -179,6 +182,14 @@ pub(crate) async fn run(
         Kind::KillSwitch => &[(
             "RECORD",
             Decoded(|value| Ok(decode::<KillSwitch>(value)?.to_string().into())),
+        )],
+        Kind::PartialKillSwitch => &[(
+            "RECORDS",
+            Decoded(|value| {
+                let all = decode::<PartialKillSwitches>(value)?.0;
+                let lines = all.values().map(partial_kill_switches::in_words);
+                Ok(Vec::from_iter(lines).join("; ").into())
+            }),
         )],
         Kind::Watermark => &[
             (

@@ -4,13 +4,14 @@ use std::io::IsTerminal;
 
 use clap::{ArgGroup, Args};
 use pennon_client::Version;
-use pennon_client::api::{FlagSelection, ObjectName, Written, ops};
+use pennon_client::api::{FlagSelection, ObjectName, SubjectConditions, Written, ops};
+use pennon_editing::partial_kill_switches;
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::delivery;
-
+use super::edit::rule::read_conditions;
 use super::write::single::Single;
 use super::write::submit::{Outcome, submit};
 use super::write::{self, Saved, WriteArgs};
@@ -28,6 +29,10 @@ pub struct EnableCommand {
     #[arg(value_name = "FLAG", required = true)]
     flags: Vec<String>,
 
+    /// End only the kill switch that flag disable made with the same conditions
+    #[arg(long, value_name = "CONDITION")]
+    when: Vec<String>,
+
     #[command(flatten)]
     scope: EnvArgs,
 
@@ -43,6 +48,7 @@ pub struct EnableCommand {
 #[command(after_help = "Examples:
   pennon flag disable new-search --env production --reason INC-7
   pennon flag disable --tag checkout --env production --reason INC-8
+  pennon flag disable new-search --env production --when 'platform in ios'
 
 Each flag stays off until someone enables it or undoes the disable, whose command this prints.
 Several flags are disabled in one version.")]
@@ -58,6 +64,10 @@ pub struct DisableCommand {
     /// The flags of this project that have one; with --tag, a flag needs both
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
+
+    /// Only for the subjects that match, such as 'platform in ios', in any case. If repeated, all must match
+    #[arg(long, value_name = "CONDITION")]
+    when: Vec<String>,
 
     #[arg(long, hide = true)]
     hold: bool,
@@ -111,6 +121,17 @@ impl EnableCommand {
         flag: &str,
         items: &mut Vec<serde_json::Value>,
     ) -> Result<(), Failure> {
+        if !self.when.is_empty() {
+            let mut enable = Single::new(self.for_some(context, flag)?);
+            let submitted = submit(context, &self.why, &self.live, &mut enable).await?;
+            items.push(submitted.json());
+            return match submitted.outcome {
+                Outcome::Written(written) => {
+                    delivery::report(context, written.into_inner().delivery)
+                }
+                _ => Ok(()),
+            };
+        }
         let mut enable = Single::new(ops::EnableFlag::new(&self.scope.env, flag));
         let submitted = submit(context, &self.why, &self.live, &mut enable).await?;
         items.push(submitted.json());
@@ -120,7 +141,34 @@ impl EnableCommand {
         }
     }
 
+    fn for_some(&self, context: &CliContext, flag: &str) -> Result<ops::EnableFlagFor, Failure> {
+        let when = read_conditions(context, &self.when)?;
+        let subjects = build!(SubjectConditions { when });
+        Ok(ops::EnableFlagFor::new(&self.scope.env, flag, &subjects))
+    }
+
+    async fn enable_for_some(&self, context: &CliContext, flag: &str) -> Result<(), Failure> {
+        let enable = self.for_some(context, flag)?;
+        let Some(saved) = write::send(context, enable, &self.why, &self.live).await? else {
+            return Ok(());
+        };
+        let line = format!(
+            "{flag}: its kill switch in {} where {} has ended, version {}",
+            self.scope.env,
+            self.when.join(" and "),
+            saved.version
+        );
+        context.terminal.result(&saved.json(), shown(&line))?;
+        if context.terminal.is_table() {
+            saved.report_new(context, &saved.warnings);
+        }
+        delivery::report(context, saved.delivery.clone())
+    }
+
     async fn enable(&self, context: &CliContext, flag: &str) -> Result<(), Failure> {
+        if !self.when.is_empty() {
+            return self.enable_for_some(context, flag).await;
+        }
         let environment = &self.scope.env;
         let enable = ops::EnableFlag::new(environment, flag);
         let Some(saved) = write::send(context, enable, &self.why, &self.live).await? else {
@@ -138,7 +186,7 @@ impl EnableCommand {
 
 impl DisableCommand {
     pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
-        let is_selection = self.tag.is_some() || self.project.is_some();
+        let is_selection = self.tag.is_some() || self.project.is_some() || !self.when.is_empty();
         let disabled = match &self.flags[..] {
             [flag] if !is_selection => self.disable(context, flag).await,
             _ => self.disable_all(context).await,
@@ -184,7 +232,16 @@ impl DisableCommand {
     }
 
     async fn disable_all(&self, context: &CliContext) -> Result<(), Failure> {
+        let when = read_conditions(context, &self.when)?;
+        let audience = match when.is_empty() {
+            true => String::new(),
+            false => shown(&format!(
+                " where {}",
+                partial_kill_switches::audience(&when)
+            )),
+        };
         let selection = build!(FlagSelection {
+            when: (!when.is_empty()).then_some(when),
             flags: Some(self.flags.clone()),
             tag: self.tag.clone(),
             project: self.project.clone()
@@ -204,7 +261,7 @@ impl DisableCommand {
                 };
                 let flag = shown(&result.object.key);
                 terminal.line(format!(
-                    "{flag}: {already}{} in {}",
+                    "{flag}: {already}{} in {}{audience}",
                     self.state(context),
                     shown(environment)
                 ))?;
@@ -216,7 +273,11 @@ impl DisableCommand {
         }
         let version = written.version;
         let reported = delivery::report(context, written.delivery.clone());
-        self.follow_up(context, version, None).await?;
+        let only_flag = match &written.results[..] {
+            [result] if !self.when.is_empty() => Some(result.object.key.as_str()),
+            _ => None,
+        };
+        self.follow_up(context, version, only_flag).await?;
         reported
     }
 }

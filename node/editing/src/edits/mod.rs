@@ -132,7 +132,7 @@ impl Running {
     }
 }
 
-fn invalid(why: impl ToString) -> EditError {
+pub(crate) fn invalid(why: impl ToString) -> EditError {
     EditError::Invalid(why.to_string())
 }
 

@@ -59,6 +59,8 @@ pub(super) enum Place {
     NotFound,
     Off,
     Prerequisite,
+    /// A partial kill switch, by its position among those of the flag.
+    PartlyOff(usize),
     Target,
     Rule(usize),
     Default,
@@ -214,23 +216,50 @@ impl<'a> Comparison<'a> {
                 number => subject.with(name, number.as_f64()),
             };
         }
-        self.snapshots.map(|snapshot| {
+        [0, 1].map(|side| {
+            let snapshot = self.snapshots[side];
             let decision = snapshot.decide_with_clock(self.key.key(), &subject, &|| None);
-            Served {
+            let mut served = Served {
                 place: match (decision.reason(), decision.rule()) {
                     (Reason::FlagNotFound, _) => Place::NotFound,
                     (Reason::Disabled, _) => Place::Off,
                     (Reason::PrerequisiteFailed, _) => Place::Prerequisite,
                     (Reason::TargetMatch, _) => Place::Target,
-                    (_, Some(index)) => Place::Rule(index as usize),
+                    (_, Some(index)) => self.place_of_rule(side, index as usize),
                     (_, None) => Place::Default,
                 },
                 is_unbucketed: decision.detail() == Some(Detail::BucketingKeyMissing),
                 variant: snapshot
                     .value_of(decision)
                     .and(snapshot.variant_of(decision)),
+            };
+            // The state may have that value under another name, for the sake of dependent flags.
+            if let (Place::PartlyOff(_), Some(_)) = (served.place, served.variant) {
+                served.variant = self.inputs[0].partly_off_variants[side].as_deref();
             }
+            served
         })
+    }
+
+    /// What the rule of a compiled state stands for.
+    fn place_of_rule(&self, side: usize, index: usize) -> Place {
+        let switches = &self.inputs[0].partly_off[side];
+        let added = self
+            .policy(side)
+            .map_or(0, |policy| switches.added_rules(policy));
+        if index < switches.0.len() {
+            Place::PartlyOff(index)
+        } else if index < added {
+            Place::Target
+        } else {
+            Place::Rule(index - added)
+        }
+    }
+
+    /// The conditions of a partial kill switch, in words.
+    pub(super) fn partly_off_audience(&self, side: usize, index: usize) -> Option<String> {
+        let switch = self.inputs[0].partly_off[side].0.values().nth(index)?;
+        Some(crate::partial_kill_switches::audience(&switch.when))
     }
 
     /// The default in the code is unknown, so it differs from every variant.

@@ -15,6 +15,7 @@ use serde_json::Value;
 use super::Versions;
 use super::growth::Growth;
 use super::shares::{self, CONDITION_CHARS_MAX, Side};
+use crate::partial_kill_switches;
 use crate::present::{sentence, title, words};
 use crate::{stored, subjects};
 
@@ -38,7 +39,25 @@ struct Edit<'a> {
 
 /// Gives an entry its sentence. `is_new` says that the flag had no targeting.
 pub(super) fn add(entry: &mut FlagMovers, versions: &Versions<'_>, is_new: bool) {
-    let (sentence, needs_table) = of_flag(entry, versions, is_new);
+    let object = ObjectId::policy(versions.environment.clone(), entry.flag.as_str());
+    let [old, new] = versions
+        .views
+        .map(|view| view.partial_kill_switches(&object));
+    let acts = partial_kill_switches::acts(&old, &new);
+    let (mut sentence, needs_table) = match acts.is_empty() {
+        true => of_flag(entry, versions, is_new),
+        false => (String::new(), !entry.groups.is_empty()),
+    };
+    for act in &acts {
+        // `turn off where …` becomes `Turns it off where …`.
+        sentence += &format!(" Turns it{}.", act.trim_start_matches("turn"));
+    }
+    if acts.is_empty()
+        && let Some(audiences) = partial_kill_switches::exceptions(versions.views[1], &object)
+    {
+        sentence += &format!(" It stays off {audiences}.");
+    }
+    let sentence = sentence.trim_start().to_owned();
     entry.sentence = Some(sentence);
     entry.needs_table = Some(needs_table);
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_evaluator::document::{Bucketing, Clause, Policy, Rule, SegmentRule};
 use pennon_evaluator::{Op, SUBJECT_KEY, StateKey, StateKind, TARGETING_KEY};
 use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::values::PartialKillSwitches;
 use serde_json::{Value, json};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
@@ -36,6 +37,10 @@ pub(super) struct Input {
     pub(super) key: StateKey,
     /// Before and after, if it is a flag.
     pub(super) policies: [Option<Policy>; 2],
+    /// The same for its partial kill switches.
+    pub(super) partly_off: [PartialKillSwitches; 2],
+    /// What those serve, if there are any.
+    pub(super) partly_off_variants: [Option<String>; 2],
     pub(super) recipes: Vec<Recipe>,
     /// Those for what changes, here or in a segment.
     pub(super) aimed: Vec<Recipe>,
@@ -62,6 +67,8 @@ impl Input {
         let mut input = Self {
             key: key.clone(),
             policies: Default::default(),
+            partly_off: Default::default(),
+            partly_off_variants: Default::default(),
             recipes: Vec::new(),
             aimed: Vec::new(),
             prerequisites: BTreeSet::new(),
@@ -136,6 +143,24 @@ impl Input {
         });
         self.add_rules(versions, rules);
         self.policies = policies;
+        let partly_off = versions
+            .views
+            .map(|view| view.partial_kill_switches(&object));
+        let switches = partly_off.each_ref().map(|all| {
+            let each = all.0.iter();
+            each.map(|(id, one)| (id.clone(), one.clauses())).collect()
+        });
+        self.add_rules(versions, switches);
+        for side in [0, 1] {
+            if !partly_off[side].0.is_empty()
+                && let Some(flag) = stored::flag_of(versions.views[side], &object)
+                && let Some(policy) = &self.policies[side]
+            {
+                let variant = PartialKillSwitches::served_variant(&flag, policy);
+                self.partly_off_variants[side] = Some(variant);
+            }
+        }
+        self.partly_off = partly_off;
     }
 
     fn read_segments(&mut self, versions: &Versions<'_>, key: &StateKey) {

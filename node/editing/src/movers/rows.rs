@@ -229,6 +229,10 @@ pub(super) fn place(comparison: &Comparison<'_>, side: usize, served: &Served<'_
             let flags = Vec::from_iter(policy.prerequisites.iter().map(|one| one.flag.as_str()));
             format!("prerequisite {} not met", flags.join(" or "))
         }
+        Place::PartlyOff(index) => {
+            let audience = comparison.partly_off_audience(side, index);
+            format!("kill switch where {}", audience.unwrap_or_default())
+        }
         Place::Target => TARGET.into(),
         Place::Rule(index) => crate::present::sentence::audience(&policy.rules[index], index),
         Place::Default => "default".into(),

@@ -14,7 +14,7 @@ use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 
 use super::words::{self, condition, exact_serve, name, names};
 use super::{lists, named};
-use crate::stored;
+use crate::{partial_kill_switches, stored};
 
 const SHOWN_MAX: usize = 20;
 /// The most subject keys that a diff carries in its values.
@@ -64,6 +64,7 @@ pub fn with_flag(
         _ if before == after || has_changes(&lines) => {}
         (Value::Null, _) => lines.push("+ Created".into()),
         (_, Value::Null) => lines.push("- Deleted".into()),
+        _ if object.kind() == Kind::PartialKillSwitch => lines.push("+ Disabled again".into()),
         _ if before[IMPORTED] != after[IMPORTED] => {
             lines.push("+ Only the import record differs".into())
         }
@@ -256,6 +257,15 @@ impl Outline {
                 }
                 config.into()
             }),
+            Kind::PartialKillSwitch => {
+                let all = partial_kill_switches::from_value(value).0.into_values();
+                let lines = all
+                    .map(|one| format!("Off where {}", partial_kill_switches::audience(&one.when)));
+                Some(Self {
+                    lines: lines.collect(),
+                    ..Self::default()
+                })
+            }
             Kind::Webhook => {
                 let mut webhook = value.clone();
                 crate::secrets::redact(kind, &mut webhook);

@@ -13,7 +13,7 @@ use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Document, Flag};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::Ramp;
+use pennon_raft_store::values::{AddedRule, Ramp};
 use serde_json::Value;
 
 use super::words::{cut, label};
@@ -103,6 +103,8 @@ impl Tree {
 
     /// The steps of one flag. `serves` is the variant that they end at.
     fn steps(&mut self, depth: usize, steps: &[Value], serves: &Value) {
+        // The compiler puts these before the rules of the policy, so they come first here too.
+        let mut added_rules = 0;
         for step in steps {
             match step["step"].as_str() {
                 Some("prerequisite") => self.prerequisite(depth, step),
@@ -114,7 +116,16 @@ impl Tree {
                     }
                     None => self.line(depth, None, "target: none for this subject"),
                 },
-                Some("rule") => self.rule(depth, step, serves),
+                Some("rule") => {
+                    let name = match step["rule_id"].as_str().and_then(AddedRule::of) {
+                        Some(added) => {
+                            added_rules += 1;
+                            added_rule_name(added).to_owned()
+                        }
+                        None => rule_name_after(step, added_rules),
+                    };
+                    self.rule(depth, name, step, serves);
+                }
                 Some("default") => {
                     let text = format!("default serves {}", name(serves));
                     self.line(depth, Some(true), text);
@@ -154,8 +165,7 @@ impl Tree {
     }
 
     /// A rule of a flag.
-    fn rule(&mut self, depth: usize, rule: &Value, serves: &Value) {
-        let mut text = rule_name(rule);
+    fn rule(&mut self, depth: usize, mut text: String, rule: &Value, serves: &Value) {
         let clauses = list(&rule["clauses"]);
         if clauses.is_empty() {
             text.push_str(", without conditions");
@@ -455,7 +465,20 @@ fn membership(segment: &Value) -> String {
 
 /// `rule 2 eu-beta`; a rule without an id of its own has only its place.
 fn rule_name(rule: &Value) -> String {
-    let place = rule["place"].as_u64().unwrap_or(0).saturating_add(1);
+    rule_name_after(rule, 0)
+}
+
+fn added_rule_name(added: AddedRule) -> &'static str {
+    match added {
+        AddedRule::KillSwitch => "kill switch for some subjects",
+        AddedRule::Targets => "target",
+    }
+}
+
+/// The same for a rule that comes after so many of the compiler's.
+fn rule_name_after(rule: &Value, added_rules: u64) -> String {
+    let place = rule["place"].as_u64().unwrap_or(0);
+    let place = place.saturating_sub(added_rules).saturating_add(1);
     match rule["rule_id"].as_str() {
         Some(id) if *id != format!("rule-{place}") => format!("rule {place} {}", word(id)),
         _ => format!("rule {place}"),

@@ -9,6 +9,7 @@ use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::audience::Audience;
 use super::words::{name, names, rounded};
+use crate::partial_kill_switches;
 use crate::stored::{document, served_policy};
 
 fn status(code: &str, text: impl Into<String>) -> AudienceStatus {
@@ -30,7 +31,12 @@ pub(crate) fn of(
     let Some(policy) = policy else {
         return status("unconfigured", "Not set up");
     };
-    let now = of_policy(view, object, flag, policy);
+    let mut now = of_policy(view, object, flag, policy);
+    if let Some(audiences) = partial_kill_switches::exceptions(view, object)
+        && now.code != "nobody"
+    {
+        now = status("targeted", format!("{}, but off {audiences}", now.text));
+    }
     if !is_rolled_back(view, object) {
         return now;
     }
@@ -95,7 +101,12 @@ pub(crate) fn holds_for_all(view: &Machine, dependent: &ObjectId, needed: &Prere
     let policy: Option<Policy> = dependent
         .environment()
         .and_then(|one| served_policy(view, &ObjectId::policy(one.clone(), key)));
+    let is_partly_off = dependent.environment().is_some_and(|environment| {
+        let object = ObjectId::policy(environment.clone(), needed.flag.shared());
+        partial_kill_switches::exceptions(view, &object).is_some()
+    });
     match flag.zip(policy) {
+        _ if is_partly_off && !needed.negate => false,
         Some((flag, policy)) if policy.enabled && !flag.archived => {
             let is_accepted = |variant| needed.variants.iter().any(|one| one == variant);
             policy

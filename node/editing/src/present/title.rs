@@ -143,6 +143,10 @@ pub fn event(change: &PendingChange, name: &str) -> String {
 pub fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Value) -> String {
     let policy = |value| Some(labelled(flag, Policy::from_json(value).ok()?));
     let parts = match (object.kind(), before, after) {
+        (Kind::PartialKillSwitch, ..) => {
+            let [old, new] = [before, after].map(crate::partial_kill_switches::from_value);
+            crate::partial_kill_switches::acts(&old, &new)
+        }
         (_, _, Value::Null) => vec!["delete".into()],
         (Kind::Policy, ..) if let Some(after) = policy(after) => {
             of_policy(policy(before).as_ref(), &after)

@@ -160,7 +160,7 @@ fn recent_changes(
         _ if change.time_ms < from_ms => false,
         // A new flag is not served yet.
         Kind::Flag => change.previous.is_some(),
-        Kind::Policy | Kind::Overlay | Kind::Segment => {
+        Kind::Policy | Kind::Overlay | Kind::PartialKillSwitch | Kind::Segment => {
             change.object.environment() == Some(environment)
         }
         _ => false,

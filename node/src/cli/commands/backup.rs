@@ -26,13 +26,15 @@ use pennon_cli::remote::documents::id_of;
 use pennon_client::Version;
 use pennon_client::admin::Expected;
 use pennon_client::api::{
-    ObjectName, Operation as _, Preview, Restored, RestoredObject, WriteOperation as _, ops,
+    FlagSelection, ObjectName, Operation as _, Preview, Restored, RestoredObject,
+    WriteOperation as _, ops,
 };
 use pennon_cluster::clock::{Clock, SystemClock};
 use pennon_cluster::store::verify;
 use pennon_editing::compact::Compact;
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::lint::Objects;
+use pennon_editing::partial_kill_switches;
 use pennon_editing::present::named;
 use pennon_editing::stored;
 use pennon_evaluator::Code;
@@ -445,6 +447,8 @@ async fn finish(context: &CliContext, backup: &Machine, is_stranding: bool) -> R
     let hint = "The configuration is restored. Run the restore again with --yes to finish it.";
     let disabled = repeat_kill_switches(context, backup).await;
     disabled.map_err(|why| why.hint(hint))?;
+    let disabled = repeat_partial_kill_switches(context, backup).await;
+    disabled.map_err(|why| why.hint(hint))?;
     // Last, so that clients of the other cluster accept no partial restore.
     if is_stranding {
         let raised = continue_versions(context, backup).await;
@@ -473,6 +477,39 @@ async fn repeat_kill_switches(context: &CliContext, backup: &Machine) -> Result<
         context
             .terminal
             .note(shown(&format!("{} in {environment} is {record}", id.key())));
+    }
+    Ok(())
+}
+
+/// The same for the kill switches for some subjects, which no policy of the backup has.
+async fn repeat_partial_kill_switches(
+    context: &CliContext,
+    backup: &Machine,
+) -> Result<(), Failure> {
+    for environment in backup.environments() {
+        for (id, _) in backup.objects(Kind::PartialKillSwitch, Some(environment), None) {
+            if backup.object(&id.sibling(Kind::Policy)).is_none() {
+                continue;
+            }
+            let found = context.find(&named(id)).await?;
+            let standing = found.map(|found| partial_kill_switches::from_value(&found.value));
+            let standing = standing.unwrap_or_default();
+            for switch in backup.partial_kill_switches(id).0.into_values() {
+                if standing.find(&switch.when).is_some() {
+                    continue;
+                }
+                let mut reason = format!("restored: {}", switch.record());
+                reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
+                let words = partial_kill_switches::in_words(&switch);
+                let mut selection = FlagSelection::default();
+                selection.flags = Some(vec![id.key().into()]);
+                selection.when = Some(switch.when);
+                let disable = ops::DisableFlags::new(environment.as_str(), &selection);
+                context.call(disable.reason(reason.as_str())).await?;
+                let note = format!("{} in {environment} is {words}", id.key());
+                context.terminal.note(shown(&note));
+            }
+        }
     }
     Ok(())
 }

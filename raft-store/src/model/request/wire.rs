@@ -15,6 +15,7 @@ use crate::model::command::{Expected, ObjectId, Origin};
 const MEMBER_EDIT: char = '\0';
 const ACTION: char = '\u{1}';
 const STOP: char = '\u{2}';
+const DISABLE_FOR: char = '\u{3}';
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum WireOperation {
@@ -29,7 +30,7 @@ impl From<Operation> for WireOperation {
         let is_stop = operation.is_stop();
         match operation {
             // With a space in front it is still invalid JSON, and has no marker.
-            Operation::Put(text) if text.starts_with([MEMBER_EDIT, ACTION, STOP]) => {
+            Operation::Put(text) if text.starts_with([MEMBER_EDIT, ACTION, STOP, DISABLE_FOR]) => {
                 Self::Put(format!(" {text}").into())
             }
             Operation::Put(text) => Self::Put(text),
@@ -39,6 +40,7 @@ impl From<Operation> for WireOperation {
             Operation::Members(edit) => marked(MEMBER_EDIT, &edit),
             Operation::Pending(action) if is_stop => marked(STOP, &action),
             Operation::Pending(action) => marked(ACTION, &action),
+            Operation::DisableFor(when) => marked(DISABLE_FOR, &when),
         }
     }
 }
@@ -64,6 +66,9 @@ impl From<WireOperation> for Operation {
 fn unmarked(text: &str) -> Option<Operation> {
     if let Some(edit) = text.strip_prefix(MEMBER_EDIT) {
         return serde_json::from_str(edit).ok().map(Operation::Members);
+    }
+    if let Some(when) = text.strip_prefix(DISABLE_FOR) {
+        return serde_json::from_str(when).ok().map(Operation::DisableFor);
     }
     let action = text.strip_prefix([ACTION, STOP])?;
     serde_json::from_str(action).ok().map(Operation::Pending)

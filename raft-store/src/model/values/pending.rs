@@ -637,7 +637,9 @@ impl StoredValue for PendingChange {
     fn check(&self) -> Result<(), Fault> {
         let is_allowed = |write: &PendingWrite| {
             let kind = write.object().map(|object| object.kind());
-            kind.is_some_and(|kind| !kind.is_operational() || kind == Kind::KillSwitch)
+            kind.is_some_and(|kind| {
+                !kind.is_operational() || matches!(kind, Kind::KillSwitch | Kind::PartialKillSwitch)
+            })
         };
         require(
             !self.writes.is_empty() && self.writes.iter().all(is_allowed),

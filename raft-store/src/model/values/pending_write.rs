@@ -161,7 +161,7 @@ impl PendingWrite {
         let (op, value) = match &write.operation {
             Operation::Members(edit) => (PendingOp::Members, serde_json::json!(edit)),
             // Null is no valid value, so the leader rejects it.
-            Operation::Pending(_) => (PendingOp::Put, Value::Null),
+            Operation::Pending(_) | Operation::DisableFor(_) => (PendingOp::Put, Value::Null),
             Operation::Put(text) => (PendingOp::Put, parsed(text)),
             Operation::Delete => (PendingOp::Delete, Value::Null),
             Operation::Enable(true) => (PendingOp::Enable, Value::Null),

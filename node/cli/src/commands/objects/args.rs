@@ -153,8 +153,13 @@ fn kind_command(spec: &KindSpec) -> Command {
             let verb = |name| generic.find_subcommand(name).cloned();
             empty().subcommands(["list", "get"].into_iter().filter_map(verb))
         }
-        Kind::KillSwitch | Kind::Alert | Kind::Pause | Kind::Overlay => {
+        Kind::KillSwitch | Kind::Alert | Kind::Pause | Kind::Overlay | Kind::PartialKillSwitch => {
             let verbs = match spec.kind {
+                Kind::PartialKillSwitch => [
+                    ("list", "List the flags that are off for some subjects"),
+                    ("get", "Show for whom a flag is off, since when and why"),
+                    ("history", "Show a flag's earlier partial kill switches"),
+                ],
                 Kind::Overlay => [
                     ("list", "List the flags with a running rollout"),
                     ("get", "Show the current step of a flag's rollout"),
@@ -222,7 +227,7 @@ fn is_bookkeeping(kind: Kind, verb: &str) -> bool {
         Kind::Flag | Kind::Policy | Kind::Segment | Kind::Token | Kind::Pending => false,
         Kind::Erasure => !matches!(verb, "list" | "delete"),
         Kind::Watermark => !matches!(verb, "list" | "get" | "delete"),
-        Kind::KillSwitch => verb != "list",
+        Kind::KillSwitch | Kind::PartialKillSwitch => verb != "list",
         Kind::Environment => matches!(verb, "diff" | "undo"),
         Kind::Autopilot if matches!(verb, "list" | "put" | "delete") => true,
         _ => matches!(verb, "history" | "diff" | "undo"),
@@ -364,6 +369,7 @@ mod tests {
                     | Kind::Alert
                     | Kind::Pause
                     | Kind::Overlay
+                    | Kind::PartialKillSwitch
                     | Kind::AppliedFile
             )
         }) {

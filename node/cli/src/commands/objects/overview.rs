@@ -71,6 +71,7 @@ pub(super) async fn run(context: &CliContext, environment: &str, key: &str) -> R
         status(&described).text
     );
     terminal.line(terminal.paint(heading, Paint::Bold))?;
+    let partly_off = described.turned_off_for.iter().flatten();
     let is_served = described.state == "on";
     for (title, lines) in [
         (
@@ -79,6 +80,7 @@ pub(super) async fn run(context: &CliContext, environment: &str, key: &str) -> R
                 .kill_switch
                 .clone()
                 .into_iter()
+                .chain(partly_off.map(|one| one.text.clone()))
                 .chain(activity)
                 .collect(),
         ),

@@ -36,6 +36,7 @@ import {
   watch,
 } from '../ui/layout.js';
 import { menu } from '../ui/menu.js';
+import { partialSwitchLink, partialSwitchPage, partialSwitches } from '../ui/partial-switch.js';
 import { proceed, review, reviewButton, reviewItem } from '../ui/review.js';
 import { lackNotice, lackedEditor, lackedRole } from '../ui/rights.js';
 import { sentences } from '../ui/sentences.js';
@@ -374,6 +375,7 @@ export async function flagPage(page, key, tab) {
       ),
     ];
   if (tab === 'duplicate') return duplication(page, key);
+  if (tab === 'turn-off') return partialSwitchPage(page, key);
   const now = () => flags.get(key) ?? flag;
   const object = /** @type {const} */ ({ kind: 'flag', key });
   const [described, lacked] = await Promise.all([
@@ -405,6 +407,7 @@ export async function flagPage(page, key, tab) {
     heading(
       key,
       headline,
+      live(described, () => described.result && partialSwitchLink(page, described.result)),
       live(page, () =>
         h(
           'span',
@@ -454,6 +457,7 @@ export async function flagPage(page, key, tab) {
       'div',
       { class: 'notice flag-state' },
       result && killSwitch(result),
+      result && partialSwitches(page, result),
       text && h('p', null, text),
       restore,
       result && activityList(page.env, { activity: result.activity.filter(isNews) }),

@@ -96,11 +96,12 @@ const headline = (lines) =>
 /** @param {Page} page @param {Json} line */
 async function mayUndo(page, { kind, environment = '*', key, before, after }) {
   if (mayEdit(environment)) return true;
-  if (!['flag', 'policy', 'segment'].includes(kind)) return false;
+  const isOfFlag = ['policy', 'partial-kill-switch'].includes(kind);
+  if (!isOfFlag && !['flag', 'segment'].includes(kind)) return false;
   const owners = await (kind === 'segment'
     ? page.store.list(kind, environment)
     : page.store.list('flag'));
-  const values = [owners.get(key)?.value, ...(kind === 'policy' ? [] : [before, after])].filter(
+  const values = [owners.get(key)?.value, ...(isOfFlag ? [] : [before, after])].filter(
     Boolean,
   );
   return values.length > 0 && values.every(({ project }) => mayEdit(environment, project));

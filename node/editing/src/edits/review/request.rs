@@ -300,8 +300,7 @@ impl Editor {
                 Operation::Put(text) => Some(&**text),
                 _ => None,
             };
-            let is_on_call =
-                write.operation == Operation::Enable(false) && self.caller.has_limited_roles();
+            let is_on_call = write.operation.is_disable() && self.caller.has_limited_roles();
             match is_on_call || self.caller.may_write(&write.object) {
                 true => self.caller.lacks_reach(&self.view, &write.object, value),
                 false => Some(format!("it may not write the {}", write.object)),

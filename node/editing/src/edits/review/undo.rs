@@ -22,7 +22,7 @@ use crate::edits::targeting::initial_policy;
 use crate::edits::{EditError, Edited, invalid, note};
 use crate::rollouts::{self, Running};
 use crate::warnings::{Naming, stays_off};
-use crate::{placeholder, stored, visibility};
+use crate::{partial_kill_switches, placeholder, stored, visibility};
 
 /// The one edit of members that leads to `wanted`, if there is one. With it, the caller need not upload the segment.
 fn member_edit(mut current: Segment, mut wanted: Segment) -> Option<MemberEdit> {
@@ -231,6 +231,9 @@ impl Editor {
         let current = stored::value(&self.view, object);
         let merged = match object.kind() {
             Kind::Policy => self.undone_policy(change, [&written, before, &current], notes)?,
+            Kind::PartialKillSwitch => {
+                Some(partial_kill_switches::undone([&written, before, &current]))
+            }
             _ => merge(&written, before, &current),
         };
         let why = "has a later change to the same part, which its history shows; undo that first";

@@ -191,7 +191,12 @@ async fn changes_since(
     from_ms: u64,
 ) -> Result<Vec<api::LastChange>, Problem> {
     let mut by_version = BTreeMap::new();
-    for kind in [Kind::Flag, Kind::Overlay, Kind::Policy] {
+    for kind in [
+        Kind::Flag,
+        Kind::Overlay,
+        Kind::PartialKillSwitch,
+        Kind::Policy,
+    ] {
         let object = policy.sibling(kind);
         let found = core.history(&object, None, CHANGES_MAX).await;
         let found = found.map_err(|why| Problem::unread(&why))?;

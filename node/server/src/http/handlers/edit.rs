@@ -61,7 +61,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
 }
 
 /// The first response to an Idempotency-Key. Its edits may no longer apply, so the leader is asked without them. (I9)
-async fn repeated(
+pub(super) async fn repeated(
     call: &Call,
     view: &MachineView,
     policy: &ObjectId,

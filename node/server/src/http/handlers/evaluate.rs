@@ -134,7 +134,12 @@ async fn explain_earlier(call: Call, policy: ObjectId, time_ms: u64) -> Result<A
             is_visible: &|_| true,
         };
         let mut explanation = explained(&caller, &asked, &flag, ignored);
-        let own = [Kind::Flag, Kind::Policy, Kind::Overlay];
+        let own = [
+            Kind::Flag,
+            Kind::Policy,
+            Kind::Overlay,
+            Kind::PartialKillSwitch,
+        ];
         let own = own.map(|kind| Some(needed.get(&policy.sibling(kind))?.0));
         explanation.evaluation.config_version =
             own.into_iter().flatten().max().unwrap_or(Version::ZERO);

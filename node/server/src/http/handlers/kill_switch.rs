@@ -13,7 +13,7 @@ use pennon_raft_store::plan::{Operation, RequestedWrite, is_kill_switch};
 use pennon_raft_store::values::{KillSwitch, StoredValue};
 
 use super::preview::invalid;
-use super::{changes, write};
+use super::{changes, partial_kill_switch, write};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -87,9 +87,13 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
         if is_labelled {
             candidates.extend(labelled(&view, &environment, &selection));
         }
-        let (selected, mut skipped): (Vec<_>, Vec<_>) = candidates
-            .into_iter()
-            .partition(|policy| is_covered(&view, &environment, policy));
+        let (selected, mut skipped): (Vec<_>, Vec<_>) =
+            candidates
+                .into_iter()
+                .partition(|policy| match selection.when {
+                    Some(_) => view.object(policy).is_some(),
+                    None => is_covered(&view, &environment, policy),
+                });
         skipped.retain(|policy| !policies.contains(policy));
         let unstopped = unstopped(&call, &view, &skipped);
         if selected.is_empty() {
@@ -113,6 +117,9 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
     }
     if policies.is_empty() {
         return Err(invalid("give flags, a tag or a project"));
+    }
+    if let Some(when) = selection.when {
+        return partial_kill_switch::disable(&call, policies, when, notes).await;
     }
     let asked = Vec::from_iter(policies.iter().map(|policy| (policy.clone(), false)));
     let disable = |policy| RequestedWrite::new(policy, Operation::Enable(false), Expected::Any);

@@ -29,6 +29,7 @@ pub(super) mod objects;
 pub(super) mod ofrep_stream;
 pub(super) mod openfeature;
 pub(crate) mod page_reports;
+pub(crate) mod partial_kill_switch;
 pub(crate) mod pending;
 pub(crate) mod preview;
 pub(super) mod receipts;

@@ -337,10 +337,15 @@ pub(crate) async fn flag_status(call: Call) -> Result<Answer, Problem> {
     Ok(Answer::json(read.decided, json::text(&body)))
 }
 
-/// The newest change of a policy, its overlay or its flag; `null` when the history has none of them any more.
+/// The newest change of a policy, of what lies over it or of its flag; `null` when the history has none of them any more.
 async fn last_change(core: &Core, policy: &ObjectId) -> Result<Option<api::LastChange>, Problem> {
     let mut newest: Option<Change> = None;
-    for kind in [Kind::Overlay, Kind::Policy, Kind::Flag] {
+    for kind in [
+        Kind::Overlay,
+        Kind::PartialKillSwitch,
+        Kind::Policy,
+        Kind::Flag,
+    ] {
         let object = policy.sibling(kind);
         let found = core.history(&object, None, 1).await;
         let found = found.map_err(|why| Problem::unread(&why))?;

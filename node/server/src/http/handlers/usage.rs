@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_client::api;
 use pennon_editing::cleanup::Survey;
+use pennon_editing::partial_kill_switches;
 use pennon_editing::stored::{document, served_policy, served_since_ms};
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::Flag;
@@ -164,6 +165,7 @@ fn items(
             let settled = served_since_ms(view, &policy)
                 .filter(|since_ms| *since_ms.max(&object.updated_ms) <= from);
             let single_variant = settled
+                .filter(|_| partial_kill_switches::exceptions(view, &policy).is_none())
                 .and_then(|_| Some(served_policy(view, &policy)?.single_variant(&flag)?.into()));
             let services = gathered.summary.readers(id.key()).into_keys();
             let services = Vec::from_iter(services.map(Into::into));

@@ -77,6 +77,15 @@ static OTHER_ROUTES: &[Route] = &[
         |call| Box::pin(objects::set_enabled(call, true)),
     ),
     Route {
+        conditions: Conditions::WriteInBody,
+        ..switch(
+            ops::EnableFlagFor::SPEC,
+            "End the kill switch with these conditions, which `flags:disable` has made for some subjects.",
+            |call| Box::pin(super::handlers::partial_kill_switch::enable(call)),
+        )
+        .etag(false)
+    },
+    Route {
         query: &[WRITE, HOLD, DRY_RUN],
         ..switch(
             ops::DisableFlag::SPEC,
@@ -89,7 +98,7 @@ static OTHER_ROUTES: &[Route] = &[
         conditions: Conditions::WriteInBody,
         ..switch(
             ops::DisableFlags::SPEC,
-            "Disable several flags in one version, by key, tag or project.",
+            "Disable flags in one version, by key, tag or project, for all subjects or for some.",
             |call| Box::pin(super::handlers::kill_switch::disable_all(call)),
         )
         .etag(false)

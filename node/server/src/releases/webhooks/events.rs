@@ -97,7 +97,7 @@ pub(super) fn of(view: &Machine, lines: &[Entry], webhook: &Webhook) -> Vec<(usi
 
 /// Whether the lines of this kind are in the group `change`.
 pub(super) fn is_change(kind: Kind) -> bool {
-    !kind.is_operational() || kind == Kind::Overlay
+    !kind.is_operational() || matches!(kind, Kind::Overlay | Kind::PartialKillSwitch)
 }
 
 /// Whether a change of an object could have been an event for a webhook.

@@ -145,7 +145,11 @@ fn diff_of(view: &Machine, changes: &Changes, line: &Line) -> io::Result<Option<
             .ok()
     };
     let before = match change.previous {
-        None => matches!(change.object.kind(), Kind::Policy | Kind::Segment).then_some(Value::Null),
+        None => matches!(
+            change.object.kind(),
+            Kind::Policy | Kind::Segment | Kind::PartialKillSwitch
+        )
+        .then_some(Value::Null),
         Some(previous) => {
             let older = changes.line_before(&change.object, Some(change.version))?;
             older

@@ -23,7 +23,7 @@ use crate::present::title;
 use crate::removals::Cause;
 use crate::rollouts::Running;
 use crate::warnings::Naming;
-use crate::{bookkeeping, shell, stored};
+use crate::{bookkeeping, partial_kill_switches, shell, stored};
 
 /// How many objects it leaves out because the planner refuses them.
 const REFUSALS_MAX: usize = 100;
@@ -189,6 +189,14 @@ impl Editor {
             }
             return;
         }
+        // A kill switch from the period stays, and one that ended in it comes back.
+        if object.kind() == Kind::PartialKillSwitch {
+            if self.is_selected(undo, object) {
+                let value = partial_kill_switches::with_earlier(current, &value);
+                undo.edited.values.push((object.clone(), value));
+            }
+            return;
+        }
         let text = undo.earlier.changed[object]
             .as_ref()
             .map(|(_, text)| &**text);
@@ -318,7 +326,7 @@ impl Editor {
     /// The project of an object or, if it was deleted, the one that it had.
     fn project_since(&self, earlier: &Earlier, object: &ObjectId) -> Option<String> {
         let owner = match object.kind() {
-            Kind::Policy | Kind::KillSwitch => object.sibling(Kind::Flag),
+            Kind::Policy | Kind::KillSwitch | Kind::PartialKillSwitch => object.sibling(Kind::Flag),
             _ => object.clone(),
         };
         match self.view.object(&owner) {
