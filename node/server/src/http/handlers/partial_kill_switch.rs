@@ -125,8 +125,8 @@ async fn unreached_reads(
         )));
     }
     warnings.push(Code::Note.warning(format!(
-        "a read without {} keeps the feature; in a minute, this names every service that makes one: \
-         pennon flag usage {} --env {environment}",
+        "a read without {} keeps the feature; in a minute, this names every service \
+         that makes one: pennon flag usage {} --env {environment}",
         Vec::from_iter(attributes).join(" or "),
         first.key()
     )));

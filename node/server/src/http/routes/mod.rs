@@ -80,7 +80,7 @@ static OTHER_ROUTES: &[Route] = &[
         conditions: Conditions::WriteInBody,
         ..switch(
             ops::EnableFlagFor::SPEC,
-            "End the kill switch with these conditions, which `flags:disable` has made for some subjects.",
+            "End the partial kill switch that has these conditions.",
             |call| Box::pin(super::handlers::partial_kill_switch::enable(call)),
         )
         .etag(false)
@@ -98,7 +98,7 @@ static OTHER_ROUTES: &[Route] = &[
         conditions: Conditions::WriteInBody,
         ..switch(
             ops::DisableFlags::SPEC,
-            "Disable flags in one version, by key, tag or project, for all subjects or for some.",
+            "Disable flags by key, tag or project in one version, for all or some subjects.",
             |call| Box::pin(super::handlers::kill_switch::disable_all(call)),
         )
         .etag(false)
