@@ -101,9 +101,7 @@ async function mayUndo(page, { kind, environment = '*', key, before, after }) {
   const owners = await (kind === 'segment'
     ? page.store.list(kind, environment)
     : page.store.list('flag'));
-  const values = [owners.get(key)?.value, ...(isOfFlag ? [] : [before, after])].filter(
-    Boolean,
-  );
+  const values = [owners.get(key)?.value, ...(isOfFlag ? [] : [before, after])].filter(Boolean);
   return values.length > 0 && values.every(({ project }) => mayEdit(environment, project));
 }
 
