@@ -9,7 +9,7 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
 use crate::managed::Owners;
-use crate::partial_kill_switches;
+use crate::present::partial_kill_switches;
 use crate::stored::{document, served_policy};
 
 /// Across environments, the first of these that any one of them reports counts.

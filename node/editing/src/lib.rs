@@ -29,7 +29,6 @@ pub mod managed;
 pub mod manifest;
 pub mod movers;
 pub mod openfeature;
-pub mod partial_kill_switches;
 pub mod placeholder;
 pub mod present;
 pub mod projects;

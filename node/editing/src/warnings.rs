@@ -166,7 +166,7 @@ impl ChangeSet<'_> {
                 && let policy = write.object.sibling(Kind::Policy)
                 && let Some(value) = lint::off_value(&objects, &policy, true)
             {
-                let audience = crate::partial_kill_switches::audience(when);
+                let audience = crate::present::partial_kill_switches::audience(when);
                 notes.push(format!(
                     "{} serves {value} where {audience}",
                     place(&policy)
@@ -268,7 +268,7 @@ impl ChangeSet<'_> {
                 found.push(Code::KillSwitch.warning(format!(
                     "{} stays {}",
                     place(policy),
-                    crate::partial_kill_switches::in_words(switch)
+                    crate::present::partial_kill_switches::in_words(switch)
                 )));
             }
         }

@@ -8,7 +8,7 @@ use pennon_client::api::{
     Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Origin, Token, ops,
 };
 use pennon_editing::edits::list;
-use pennon_editing::partial_kill_switches;
+use pennon_editing::present::partial_kill_switches;
 use pennon_editing::present::{diff, words};
 pub(crate) use pennon_editing::time::moment;
 use pennon_evaluator::Setting;

@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use clap::{ArgGroup, Args};
 use pennon_client::Version;
 use pennon_client::api::{FlagSelection, ObjectName, SubjectConditions, Written, ops};
-use pennon_editing::partial_kill_switches;
+use pennon_editing::present::partial_kill_switches;
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
 use serde_json::json;

@@ -16,6 +16,7 @@ pub mod import;
 mod journey;
 mod mistakes;
 pub(crate) mod notes;
+pub mod partial_kill_switches;
 pub mod percentages;
 pub mod positions;
 mod promote;

@@ -259,7 +259,9 @@ impl<'a> Comparison<'a> {
     /// The conditions of a partial kill switch, in words.
     pub(super) fn partly_off_audience(&self, side: usize, index: usize) -> Option<String> {
         let switch = self.inputs[0].partly_off[side].0.values().nth(index)?;
-        Some(crate::partial_kill_switches::audience(&switch.when))
+        Some(crate::present::partial_kill_switches::audience(
+            &switch.when,
+        ))
     }
 
     /// The default in the code is unknown, so it differs from every variant.

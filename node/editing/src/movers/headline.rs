@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::Versions;
 use super::growth::Growth;
 use super::shares::{self, CONDITION_CHARS_MAX, Side};
-use crate::partial_kill_switches;
+use crate::present::partial_kill_switches;
 use crate::present::{sentence, title, words};
 use crate::{stored, subjects};
 

@@ -14,7 +14,8 @@ use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 
 use super::words::{self, condition, exact_serve, name, names};
 use super::{lists, named};
-use crate::{partial_kill_switches, stored};
+use crate::present::partial_kill_switches;
+use crate::stored;
 
 const SHOWN_MAX: usize = 20;
 /// The most subject keys that a diff carries in its values.

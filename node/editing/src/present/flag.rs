@@ -91,7 +91,7 @@ pub fn describe(
             .filter(|names| !names.is_empty()),
         status: Some(status),
         turned_off: view.kill_switch(object).map(turned_off),
-        turned_off_for: crate::partial_kill_switches::described(view, object),
+        turned_off_for: crate::present::partial_kill_switches::described(view, object),
         state: state.into(),
         enabled,
         kill_switch: view.kill_switch(object).map(|record| record.to_string()),

@@ -6,6 +6,7 @@ pub mod explanation;
 pub mod flag;
 mod lists;
 pub mod movers;
+pub mod partial_kill_switches;
 pub mod results;
 pub mod results_csv;
 pub mod sentence;

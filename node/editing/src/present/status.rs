@@ -9,7 +9,7 @@ use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::audience::Audience;
 use super::words::{name, names, rounded};
-use crate::partial_kill_switches;
+use crate::present::partial_kill_switches;
 use crate::stored::{document, served_policy};
 
 fn status(code: &str, text: impl Into<String>) -> AudienceStatus {

@@ -144,8 +144,8 @@ pub fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: 
     let policy = |value| Some(labelled(flag, Policy::from_json(value).ok()?));
     let parts = match (object.kind(), before, after) {
         (Kind::PartialKillSwitch, ..) => {
-            let [old, new] = [before, after].map(crate::partial_kill_switches::from_value);
-            crate::partial_kill_switches::acts(&old, &new)
+            let [old, new] = [before, after].map(crate::present::partial_kill_switches::from_value);
+            crate::present::partial_kill_switches::acts(&old, &new)
         }
         (_, _, Value::Null) => vec!["delete".into()],
         (Kind::Policy, ..) if let Some(after) = policy(after) => {

@@ -41,5 +41,5 @@ fn whatever_reaches_an_environment_concerns_it() {
         }
     }
     reaching.dedup();
-    assert_eq!(reaching.len(), 7, "{reaching:?}");
+    assert_eq!(reaching.len(), 8, "{reaching:?}");
 }

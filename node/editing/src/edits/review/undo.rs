@@ -18,11 +18,12 @@ use serde_json::Value;
 
 use super::Editor;
 use crate::earlier::EarlierPolicy;
+use crate::edits::partial_kill_switches;
 use crate::edits::targeting::initial_policy;
 use crate::edits::{EditError, Edited, invalid, note};
 use crate::rollouts::{self, Running};
 use crate::warnings::{Naming, stays_off};
-use crate::{partial_kill_switches, placeholder, stored, visibility};
+use crate::{placeholder, stored, visibility};
 
 /// The one edit of members that leads to `wanted`, if there is one. With it, the caller need not upload the segment.
 fn member_edit(mut current: Segment, mut wanted: Segment) -> Option<MemberEdit> {

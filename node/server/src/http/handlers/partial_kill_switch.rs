@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::api;
-use pennon_editing::partial_kill_switches::{self, audience, read_conditions};
+use pennon_editing::edits::partial_kill_switches::{self, read_conditions};
+use pennon_editing::present::partial_kill_switches::audience;
 use pennon_editing::present::words::some_of;
 use pennon_evaluator::document::{Clause, Document};
 use pennon_evaluator::lint::Warning;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_client::api;
 use pennon_editing::cleanup::Survey;
-use pennon_editing::partial_kill_switches;
+use pennon_editing::present::partial_kill_switches;
 use pennon_editing::stored::{document, served_policy, served_since_ms};
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::Flag;

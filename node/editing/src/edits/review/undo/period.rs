@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::{Editor, UndoScope, not_revived};
 use crate::earlier::{Earlier, is_only_named};
+use crate::edits::partial_kill_switches;
 use crate::edits::review::action_change;
 use crate::edits::targeting::initial_policy;
 use crate::edits::{EditError, Edited, invalid, note};
@@ -23,7 +24,7 @@ use crate::present::title;
 use crate::removals::Cause;
 use crate::rollouts::Running;
 use crate::warnings::Naming;
-use crate::{bookkeeping, partial_kill_switches, shell, stored};
+use crate::{bookkeeping, shell, stored};
 
 /// How many objects it leaves out because the planner refuses them.
 const REFUSALS_MAX: usize = 100;
