@@ -157,6 +157,19 @@ pub(crate) async fn exercise(api: &Api) {
     api.post(&format!("{prod}/flags/k:enable"), json!({}))
         .await
         .ok();
+    let when = json!([{"attribute": "platform", "op": "in", "values": ["ios"]}]);
+    let for_ios = json!({"flags": ["k"], "when": when});
+    api.post(&format!("{prod}/flags:disable"), for_ios)
+        .await
+        .ok();
+    for path in ["", "/k", "/k/history"] {
+        let path = format!("{prod}/partial-kill-switches{path}");
+        let read = api.get(&path).await.ok();
+        assert!(read.text.contains(r#""ios""#), "{}", read.text);
+    }
+    api.post(&format!("{prod}/flags/k:enable-for"), json!({"when": when}))
+        .await
+        .ok();
     let delete = json!([{"op": "delete", "kind": "policy", "environment": "prod", "key": "k"}]);
     api.post("/v1/changes", delete).await.ok();
 }

@@ -68,6 +68,7 @@ fn each_ends_only_by_its_own_command_or_undo() {
     site.all(&["backup DIR/backup"]);
     let before = site.version("flag enable f -e prod");
     let first = site.disable_for(IOS);
+    let then = jiff::Timestamp::now();
     site.disable_for("platform in Android, tv");
     site.commit(POLICY, "rules", json!([rule("DE")]));
     for line in [
@@ -98,7 +99,7 @@ fn each_ends_only_by_its_own_command_or_undo() {
     assert_eq!(site.served(), [true, false, true]);
     site.all(&[&format!("undo --since {first} -e prod --yes")]);
     assert_eq!(site.served()[..2], [false, false]);
-    let line = format!("explain f -e prod --subject u --attr platform=ios --as-of {first} -o json");
+    let line = format!("explain f -e prod --subject u --attr platform=ios --as-of {then} -o json");
     assert_eq!(site.run(&line).exits(0).json()["value"], false);
 }
 
