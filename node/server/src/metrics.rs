@@ -70,6 +70,8 @@ pub(crate) struct Sample {
     pub(crate) connections: usize,
     pub(crate) connections_max: usize,
     pub(crate) is_relay: bool,
+    /// Simulated nodes share a process, whose figures would make two runs of a seed differ.
+    pub(crate) owns_process: bool,
     pub(crate) relay: Option<RelaySample>,
     /// The broken entries of `--workloads-file`, by their number.
     pub(crate) workload_problems: Vec<(usize, &'static str)>,
@@ -283,7 +285,9 @@ impl Metrics {
             page.relay(relay);
         }
         page.logging();
-        page.process();
+        if sample.owns_process {
+            page.process();
+        }
         let mut text = String::new();
         encode(&mut text, &page.0)?;
         Ok(with_counter_suffixes(&text))

@@ -96,6 +96,8 @@ fn a_node_takes_a_kill_switch() {
     node.run("flag enable coupons -e live");
     node.run("flag disable coupons -e live");
     assert_eq!(node.dropped_lines(), 0);
+    let metrics = node.get("/metrics").unwrap();
+    assert!(metrics.contains("# TYPE process_cpu_seconds_total counter"));
 }
 
 #[test]

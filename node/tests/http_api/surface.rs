@@ -770,7 +770,6 @@ async fn prometheus_reads_what_a_node_counts_and_how_it_is() {
         "# TYPE pennon_log_last_write_seconds gauge",
         "# TYPE pennon_log_slow_writes_ratio gauge",
         "# TYPE pennon_node_info gauge",
-        "# TYPE process_cpu_seconds_total counter",
         "# EOF",
     ] {
         assert!(text.lines().any(|said| said == line), "{line}: {text}");

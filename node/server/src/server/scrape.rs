@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pennon_cluster::cluster::autopilot;
 use pennon_cluster::cluster::health::{Shortfall, failure_tolerance};
 use pennon_cluster::peer::messages::EventCopy;
+use pennon_raft_store::raft::Blocking;
 
 use crate::http::App;
 use crate::http::health::PURPOSES;
@@ -20,6 +21,9 @@ impl Source for Arc<App> {
             connections: self.places.get().map_or(0, |places| places.in_use()),
             connections_max: self.places.get().map_or(0, |places| places.limit),
             is_relay: self.upstream.is_some(),
+            owns_process: self
+                .core()
+                .is_none_or(|core| matches!(core.blocking, Blocking::Threads)),
             workload_problems: match (&self.workloads, self.plane()) {
                 (Some(workloads), Some(plane)) => {
                     let view = self.upstream.is_none().then(|| plane.view());

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -22,6 +21,7 @@ use http::{HeaderMap, Method, StatusCode};
 use pennon_cluster::net::places::Place;
 use pennon_cluster::offload;
 use pennon_evaluator::wire::MEDIA_TYPE_EVENTS;
+use tokio::time::Instant;
 
 use super::access;
 use super::answer::Answer;
