@@ -44,6 +44,12 @@ fn it_comes_before_targets_and_every_screen_shows_it() {
         ),
         ("flag list -e prod", "but off where platform is ios"),
         ("partial-kill-switch list -e prod", "INC-7"),
+        ("kill-switch list -e prod", "partial-kill-switch list"),
+        ("status f -e prod", "but off where platform is ios"),
+        (
+            "policy delete f -e prod --dry-run",
+            "all callers get the default in their code",
+        ),
         ("audit -e prod --flag f", "+ Off where platform is ios"),
         (
             "explain f -e prod --subject u --attr platform=ios",
@@ -195,4 +201,75 @@ fn a_refusal_names_a_way_forward() {
     }
     held.run_with("flag disable f -e prod", &["--when", IOS])
         .complains("pennon flag disable f --env prod");
+}
+
+#[test]
+fn it_keeps_its_value_when_the_off_variant_changes() {
+    let site = Site::new();
+    site.all(&[
+        "flag create s --type string --variant a=old --variant b=new",
+        "flag enable s -e prod",
+        "flag rollout s -e prod b=100",
+    ]);
+    site.when("flag disable f s -e prod", IOS).exits(0);
+    site.commit(POLICY, "off_variant", json!("on"));
+    site.all(&["apply -f DIR/files --yes"]);
+    assert_eq!(site.served(), [false, true, true]);
+
+    let explain = "explain s -e prod --subject u --attr platform=ios -o json";
+    for edit in ["--off-variant b", "--variant a=other"] {
+        site.all(&[&format!("flag edit s {edit} --yes")]);
+        assert_eq!(site.run(explain).exits(0).json()["value"], "old", "{edit}");
+    }
+    site.when("flag disable s -e prod", IOS)
+        .complains("serves \"old\" where platform is ios");
+    assert_eq!(site.run(explain).exits(0).json()["value"], "old");
+    site.when("flag enable s -e prod --dry-run", IOS).exits(0);
+}
+
+#[test]
+fn an_undo_leaves_the_one_of_another_incident() {
+    let site = Site::new();
+    let first = site.disable_for(IOS);
+    let disable_again = || {
+        let said = site.when("flag disable f -e prod --reason INC-8 -o json", IOS);
+        said.exits(0).json()["version"].clone()
+    };
+    site.all(&[&format!("undo {} -e prod --yes", disable_again())]);
+    assert_eq!(site.served(), [false, true, true]);
+    disable_again();
+    site.all(&[&format!("undo {first} -e prod --yes")]);
+    assert_eq!(site.served(), [false, true, true]);
+    let listed = site.run("partial-kill-switch list -e prod").exits(0).out;
+    assert!(listed.contains("INC-8") && !listed.contains("INC-7"));
+
+    site.disable_for(IOS);
+    site.when("flag enable f -e prod", IOS)
+        .exits(0)
+        .complains("INC-7")
+        .complains("INC-8");
+    assert_eq!(site.served(), [true; 3]);
+}
+
+#[test]
+fn it_names_a_flag_that_it_turns_on() {
+    let site = Site::new();
+    let negated = json!([{"flag": "f", "variants": ["on"], "negate": true}]);
+    site.commit("environments/prod/policies/g.json", "prerequisites", negated);
+    site.all(&["apply -f DIR/files --yes"]);
+    site.when("flag disable f -e prod", IOS)
+        .complains("turns g on");
+}
+
+#[test]
+fn a_reason_may_begin_with_a_hyphen_but_is_no_option() {
+    let site = Site::new();
+    let disable = |reason| {
+        site.node
+            .run_with("flag disable f -e prod --reason", &[reason])
+    };
+    disable("--dry-run").exits(2);
+    assert_eq!(site.served(), [true; 3]);
+    disable("- errors since 14:05").exits(0);
+    site.run("kill-switch list -e prod").prints("- errors");
 }
