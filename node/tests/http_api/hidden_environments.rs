@@ -177,6 +177,9 @@ fn bodies(method: &str, template: &str) -> Vec<Value> {
         (_, "{*flag}" | "flags" | "page-reports") => vec![json!({"context": {}})],
         (_, "events" | "exposures" | "check") => vec![json!({"events": []})],
         (_, "rollout") => vec![json!({"steps": [10, 100], "every_seconds": 60, "variant": "on"})],
+        (_, "enable-for") => {
+            vec![json!({"when": [{"attribute": "platform", "op": "in", "values": ["ios"]}]})]
+        }
         (_, "edit") => vec![json!({"edits": [{"op": "remove_targets", "subjects": ["u"]}]})],
         (
             _,

@@ -69,7 +69,7 @@ async fn a_stale_learner_is_reported_and_another_replaces_a_voter() {
     assert!(metrics.contains(r#"pennon_member_stale{member="n4",role="learner"} 0"#));
 
     stop(&mut cluster, 2).await;
-    autopilot::members(&cluster, "N0 N1 ? n3 N4").await;
+    autopilot::members(&cluster, "N0 N1 n3 N4").await;
     cluster.stop().await;
 }
 
