@@ -70,7 +70,10 @@ pub(super) fn suits(outgoing: &Outgoing) -> bool {
     if outgoing.body.len() > BODY_LEN_MAX || query.split('&').any(is_slow) {
         return false;
     }
+    let is_delta = matches(ops::GetSnapshot::SPEC.path, path)
+        && query.split('&').any(|one| one.starts_with("since="));
     match outgoing.method {
+        Method::GET if is_delta => true,
         Method::GET => !COSTLY_GETS.iter().any(|template| matches(template, path)),
         Method::POST => SMALL_POSTS.iter().any(|spec| matches(spec.path, path)),
         Method::PUT | Method::DELETE => true,
@@ -136,6 +139,7 @@ mod tests {
         for line in [
             "GET /v1/cluster",
             "GET /v1/flags/snapshot",
+            "GET /v1/environments/e/snapshot?client=watch-1&since=7",
             "PUT /v1/flags/f",
             "DELETE /v1/flags/f",
             "POST /v1/changes?ack=delivered&timeout=9s",
