@@ -53,7 +53,7 @@ pub struct ActionArgs<T: Args> {
     #[command(flatten)]
     target: T,
     /// Reason to record in the timeline
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true, value_parser = crate::input::reason::parser())]
     reason: Option<String>,
     #[command(flatten)]
     dry: DryRunArgs,

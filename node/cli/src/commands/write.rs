@@ -31,7 +31,7 @@ pub struct WriteArgs {
     pub yes: bool,
 
     /// Reason to record in the audit log
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true, value_parser = crate::input::reason::parser())]
     pub(super) reason: Option<String>,
 
     /// Wait until the write is committed, applied (on every node), delivered (to every client that is
