@@ -177,6 +177,8 @@ api_types! {
         environment: String as "schema::Key",
         /// Whether the flag is enabled.
         enabled: bool,
+        /// For whom an enabled flag is off, such as `where platform is ios`.
+        off_for?: String,
         /// The version of the flag's last change in the environment.
         config_version: Version as "schema::Version",
         /// Total exposures per variant, if available.

@@ -16,6 +16,7 @@ use pennon_raft_store::values::{ExperimentConfig, KillSwitch, PendingAction, Ram
 
 use crate::caller::Caller;
 use crate::lint::{self, Objects};
+use crate::present::{partial_kill_switches, words};
 use crate::{bookkeeping, hidden, projects, served, stored};
 
 const WARNINGS_MAX: usize = 100;
@@ -164,9 +165,13 @@ impl ChangeSet<'_> {
         for write in self.writes.iter().take(WARNINGS_MAX) {
             if let Operation::DisableFor(when) = &write.operation
                 && let policy = write.object.sibling(Kind::Policy)
-                && let Some(value) = lint::off_value(&objects, &policy, true)
+                && let Some(mut value) = lint::off_value(&objects, &policy, true)
             {
-                let audience = crate::present::partial_kill_switches::audience(when);
+                let standing = self.before.partial_kill_switches(&policy);
+                if let Some(switch) = standing.find(when).filter(|one| !one.value.is_null()) {
+                    value = words::cut(&switch.value.to_string(), 200).to_string();
+                }
+                let audience = partial_kill_switches::audience(when);
                 notes.push(format!(
                     "{} serves {value} where {audience}",
                     place(&policy)
@@ -265,11 +270,15 @@ impl ChangeSet<'_> {
         }
         for policy in values.keys().filter(|object| object.kind() == Kind::Policy) {
             for switch in before.partial_kill_switches(policy).0.values() {
-                found.push(Code::KillSwitch.warning(format!(
-                    "{} stays {}",
-                    place(policy),
-                    crate::present::partial_kill_switches::in_words(switch)
-                )));
+                let off = partial_kill_switches::in_words(switch);
+                let place = place(policy);
+                found.push(Code::KillSwitch.warning(match values[policy] {
+                    Some(_) => format!("{place} stays {off}"),
+                    None => format!(
+                        "without a policy, all callers get the default in their code; \
+                         with a new one, {place} is again {off}"
+                    ),
+                }));
             }
         }
         let lifted = BTreeSet::from_iter(lifted.iter().map(|one| &one.policy));

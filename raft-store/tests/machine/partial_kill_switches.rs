@@ -122,12 +122,19 @@ fn its_subjects_get_what_a_full_disable_gives_and_the_others_what_they_had() {
         let key = FLAGS[seed as usize % 2];
         partly_off.written(vec![disable_for(key, on_platform("ios"))]);
         partly_off.written(vec![disable_for(key, on_platform("tv"))]);
-        // Later edits of the flag and of its dependents leave it.
+        let stored = |cluster: &Cluster| -> Value {
+            serde_json::from_str(&cluster.machine.object(&policy(key)).unwrap().value).unwrap()
+        };
+        let off_then = stored(&untouched).get("off_variant").cloned();
+        // Later edits of the flag and of its dependents leave it, and its value.
         for index in [2, 1, 0, 2] {
             let mut off = Cluster::new();
             off.machine = untouched.machine.clone();
             off.log = untouched.log.clone();
-            off.written(vec![switch(key, false)]);
+            let mut disabled = stored(&untouched);
+            disabled["enabled"] = false.into();
+            disabled["off_variant"] = off_then.clone().unwrap_or("off".into());
+            off.written(vec![put(policy(key), &disabled.to_string())]);
             let [before, full, partial] = [&untouched, &off, &partly_off].map(snapshot);
             for subject in subjects(Some("iOS")).chain(subjects(Some("tv"))) {
                 // Clients look at prerequisites first, and a subject that fails one never had the feature.
@@ -167,8 +174,7 @@ fn it_is_not_stored_below_its_feature_level() {
 fn a_put_cannot_make_a_record_in_the_name_of_another() {
     let mut cluster = raised();
     cluster.written(vec![switch("a", true)]);
-    let forged =
-        json!({"1": {"when": [on_platform("ios")], "by": "ana", "at_ms": 1, "version": 1}});
+    let forged = json!({"1": {"when": [on_platform("ios")], "value": 0, "by": "ana", "at_ms": 1, "version": 1}});
     let object = policy("a").sibling(Kind::PartialKillSwitch);
     let version = cluster.written(vec![put(object, &forged.to_string())]);
     let stored = &cluster.machine.partial_kill_switches(&policy("a")).0["1"];

@@ -79,10 +79,11 @@ fn flag_headline(status: &FlagStatus) -> String {
     } else {
         "disabled"
     };
-    let mut text = format!(
-        "{}: {on} in {}, since version {}",
-        status.flag, status.environment, status.config_version
-    );
+    let mut text = format!("{}: {on} in {}", status.flag, status.environment);
+    if let Some(audiences) = &status.off_for {
+        text += &format!(", but off {audiences}");
+    }
+    text += &format!(", since version {}", status.config_version);
     if let Some(change) = &status.last_change {
         text += &format!(" by {} at {}", change.updated_by, change.updated_at);
         text.extend(change.reason.iter().map(|why| format!(": {why}")));

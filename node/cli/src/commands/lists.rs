@@ -20,7 +20,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
-use crate::output::terminal::{Cell, Paint, cut, or_dash};
+use crate::output::terminal::{Cell, Paint, counted, cut, or_dash, shown};
 use crate::remote::connection::{CliContext, decode, objects, unexpected};
 use crate::remote::describe;
 use crate::remote::documents::document;
@@ -229,7 +229,25 @@ pub(crate) async fn run(
             listing.rows.push([&[name.into()], &dim[..]].concat());
         }
     }
-    listing.print(context, columns.iter().map(|column| column.0))
+    listing.print(context, columns.iter().map(|column| column.0))?;
+    if let (Kind::KillSwitch, Some(env), true) = (kind, env, context.terminal.is_table()) {
+        note_partial_kill_switches(context, env).await;
+    }
+    Ok(())
+}
+
+/// A list of the kill switches must not suggest that everything else is on.
+async fn note_partial_kill_switches(context: &CliContext, env: &str) {
+    // A node of the previous release has none, and refuses the request.
+    let Ok(list) = context.list(Kind::PartialKillSwitch, Some(env)).await else {
+        return;
+    };
+    if !list.items.is_empty() {
+        let flags = counted(list.items.len(), "flag");
+        context.terminal.note(shown(&format!(
+            "off for some subjects: {flags}; see pennon partial-kill-switch list --env {env}"
+        )));
+    }
 }
 
 /// Marks the guards of rollouts among experiments, and labels a shipped variant.

@@ -21,6 +21,9 @@ pub fn read_conditions(
     let mut read = Vec::new();
     for mut clause in conditions::read_new(when, notes)? {
         let op = clause.op;
+        if op == Op::In && clause.values.is_empty() {
+            return Err(invalid("a condition has no value; give at least one"));
+        }
         clause.ignore_case = op.is_textual();
         // An edit of a rule leaves this to the caller, and the CLI and the console differ in it.
         clause.lenient = op.is_numeric() || op.is_temporal() || op.is_semver();
@@ -40,16 +43,20 @@ pub fn read_conditions(
     Ok(read)
 }
 
-/// The kill switches of a policy without the one for these conditions.
+/// The kill switches of a policy without those for these conditions, and those.
 pub fn ended(
     view: &Machine,
     policy: &ObjectId,
     when: &[Value],
-) -> Result<(PartialKillSwitches, PartialKillSwitch), EditError> {
+) -> Result<(PartialKillSwitches, Vec<PartialKillSwitch>), EditError> {
     let mut all = view.partial_kill_switches(policy);
-    let id = all.find(when).cloned();
-    if let Some(switch) = id.and_then(|id| all.0.remove(&id)) {
-        return Ok((all, switch));
+    // People copy the words that they see, and those are the same for 42 and "42".
+    let words = audience(when);
+    let is_named = |one: &PartialKillSwitch| one.is_for(when) || audience(&one.when) == words;
+    let ended = all.0.extract_if(.., |_, one| is_named(one));
+    let ended = Vec::from_iter(ended.map(|(_, one)| one));
+    if !ended.is_empty() {
+        return Ok((all, ended));
     }
     let definition = policy.sibling(Kind::Flag);
     if view.object(&definition).is_none() {
@@ -60,9 +67,8 @@ pub fn ended(
         None => "it has none for only some subjects".into(),
     };
     Err(invalid(format!(
-        "{} has no kill switch where {}; {standing}",
-        policy.key(),
-        audience(when)
+        "{} has no kill switch where {words}; {standing}",
+        policy.key()
     )))
 }
 
@@ -79,7 +85,9 @@ pub(crate) fn undone([written, before, current]: [&Value; 3]) -> Value {
         }
     }
     for (id, switch) in before.0 {
-        if !written.0.contains_key(&id) && current.find(&switch.when).is_none() {
+        let is_same =
+            |now: &PartialKillSwitch| now.is_for(&switch.when) && now.reason == switch.reason;
+        if !written.0.contains_key(&id) && !current.0.values().any(is_same) {
             current.0.insert(id, switch);
         }
     }

@@ -234,8 +234,10 @@ impl<'a> Comparison<'a> {
                     .and(snapshot.variant_of(decision)),
             };
             // The state may have that value under another name, for the sake of dependent flags.
-            if let (Place::PartlyOff(_), Some(_)) = (served.place, served.variant) {
-                served.variant = self.inputs[0].partly_off_variants[side].as_deref();
+            if let (Place::PartlyOff(index), Some(_)) = (served.place, served.variant)
+                && let Some(Some(own)) = self.inputs[0].partly_off_variants[side].get(index)
+            {
+                served.variant = Some(own);
             }
             served
         })
@@ -266,6 +268,13 @@ impl<'a> Comparison<'a> {
 
     /// The default in the code is unknown, so it differs from every variant.
     pub(super) fn moves(&self, [before, after]: &Group<'_>) -> bool {
+        // A kill switch keeps its value, whatever becomes of the variant that had it.
+        if let [Place::PartlyOff(old), Place::PartlyOff(new)] = [before.place, after.place] {
+            let [old_switches, new_switches] = &self.inputs[0].partly_off;
+            let old = old_switches.0.values().nth(old).map(|one| &one.value);
+            let new = new_switches.0.values().nth(new).map(|one| &one.value);
+            return old != new;
+        }
         before.variant != after.variant
             || after.variant.is_some_and(|name| self.edited.contains(name))
     }

@@ -50,7 +50,9 @@ pub(super) fn add(entry: &mut FlagMovers, versions: &Versions<'_>, is_new: bool)
     };
     for act in &acts {
         // `turn off where …` becomes `Turns it off where …`.
-        sentence += &format!(" Turns it{}.", act.trim_start_matches("turn"));
+        let (verb, rest) = act.split_once(' ').unwrap_or((act, ""));
+        let (initial, verb) = verb.split_at(1);
+        sentence += &format!(" {}{verb}s it {rest}.", initial.to_uppercase());
     }
     if acts.is_empty()
         && let Some(audiences) = partial_kill_switches::exceptions(versions.views[1], &object)

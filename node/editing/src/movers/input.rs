@@ -39,8 +39,8 @@ pub(super) struct Input {
     pub(super) policies: [Option<Policy>; 2],
     /// The same for its partial kill switches.
     pub(super) partly_off: [PartialKillSwitches; 2],
-    /// What those serve, if there are any.
-    pub(super) partly_off_variants: [Option<String>; 2],
+    /// The variant that each of those serves, if the flag still has its value.
+    pub(super) partly_off_variants: [Vec<Option<String>>; 2],
     pub(super) recipes: Vec<Recipe>,
     /// Those for what changes, here or in a segment.
     pub(super) aimed: Vec<Recipe>,
@@ -156,8 +156,9 @@ impl Input {
                 && let Some(flag) = stored::flag_of(versions.views[side], &object)
                 && let Some(policy) = &self.policies[side]
             {
-                let variant = PartialKillSwitches::served_variant(&flag, policy);
-                self.partly_off_variants[side] = Some(variant);
+                let switches = partly_off[side].0.values();
+                let variants = switches.map(|one| one.variant_in(&flag, policy));
+                self.partly_off_variants[side] = variants.collect();
             }
         }
         self.partly_off = partly_off;

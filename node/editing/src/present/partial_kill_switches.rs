@@ -24,9 +24,15 @@ pub fn audiences(all: &PartialKillSwitches) -> Option<String> {
     if all.0.is_empty() {
         return None;
     }
-    let each = all.0.values();
-    let each = each.map(|one| format!("where {}", audience(&one.when)));
-    Some(Vec::from_iter(each).join(", or "))
+    let mut each = Vec::new();
+    for switch in all.0.values() {
+        // Two incidents may have the same subjects.
+        let text = format!("where {}", audience(&switch.when));
+        if !each.contains(&text) {
+            each.push(text);
+        }
+    }
+    Some(each.join(", or "))
 }
 
 /// The same for a policy, if it is on. Otherwise it is off for everyone.
@@ -72,9 +78,16 @@ pub(crate) fn acts(before: &PartialKillSwitches, after: &PartialKillSwitches) ->
         }
     }
     for (id, switch) in &before.0 {
-        if !after.0.contains_key(id) {
-            acts.push(format!("turn on again where {}", audience(&switch.when)));
+        if after.0.contains_key(id) {
+            continue;
+        }
+        let audience = audience(&switch.when);
+        if after.find(&switch.when).is_some() {
+            acts.push(format!("keep off where {audience}, for another incident"));
+        } else {
+            acts.push(format!("turn on again where {audience}"));
         }
     }
+    acts.dedup();
     acts
 }

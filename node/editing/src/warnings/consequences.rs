@@ -338,6 +338,9 @@ pub(crate) fn foreseen(
                     found.extend(turned_on);
                 }
             }
+            (Kind::PartialKillSwitch, Operation::DisableFor(_)) => {
+                found.extend(turned_on(before, &object.sibling(Kind::Policy)));
+            }
             (Kind::Metric, _) => {
                 let users = before.unfinished().filter(|(key, change)| {
                     change.state.is_open()

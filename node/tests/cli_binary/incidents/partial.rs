@@ -255,7 +255,11 @@ fn an_undo_leaves_the_one_of_another_incident() {
 fn it_names_a_flag_that_it_turns_on() {
     let site = Site::new();
     let negated = json!([{"flag": "f", "variants": ["on"], "negate": true}]);
-    site.commit("environments/prod/policies/g.json", "prerequisites", negated);
+    site.commit(
+        "environments/prod/policies/g.json",
+        "prerequisites",
+        negated,
+    );
     site.all(&["apply -f DIR/files --yes"]);
     site.when("flag disable f -e prod", IOS)
         .complains("turns g on");

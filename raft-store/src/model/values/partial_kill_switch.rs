@@ -23,6 +23,8 @@ pub struct PartialKillSwitches(pub BTreeMap<String, PartialKillSwitch>);
 pub struct PartialKillSwitch {
     /// Clauses as in a rule, without segments. The flag is off for the subjects that match all of them.
     pub when: Vec<Value>,
+    /// What they get: the off value at the time of the disable, so that no later edit or restore changes it.
+    pub value: Value,
     /// The actor.
     pub by: String,
     /// The leader's time, in Unix milliseconds.
@@ -77,6 +79,15 @@ impl PartialKillSwitch {
         has_all(&self.when, when) && has_all(when, &self.when)
     }
 
+    /// The variant that has its value. `None` if that was edited or removed since.
+    pub fn variant_in(&self, flag: &Flag, policy: &Policy) -> Option<String> {
+        let off = PartialKillSwitches::off_variant(flag, policy);
+        let mut names = std::iter::once(&off).chain(flag.variants.keys());
+        names
+            .find(|name| flag.variants.get(*name) == Some(&self.value))
+            .cloned()
+    }
+
     /// Who, when and why.
     pub fn record(&self) -> KillSwitch {
         KillSwitch {
@@ -117,25 +128,34 @@ impl PartialKillSwitch {
 }
 
 impl PartialKillSwitches {
-    /// The id of the one with these clauses.
-    pub fn find(&self, when: &[Value]) -> Option<&String> {
+    /// The id of the one that a disable with these clauses and this reason repeats. Another reason is another incident.
+    pub fn repeated_by(&self, when: &[Value], reason: Option<&str>) -> Option<&String> {
+        let is_same = |one: &PartialKillSwitch| {
+            one.is_for(when) && (reason.is_none() || reason == one.reason.as_deref())
+        };
         let mut all = self.0.iter();
-        all.find(|(_, one)| one.is_for(when)).map(|(id, _)| id)
+        all.find(|(_, one)| is_same(one)).map(|(id, _)| id)
     }
 
-    /// The variant that their subjects get. As in a full disable, a boolean is not left to the caller's default.
-    pub fn served_variant(flag: &Flag, policy: &Policy) -> String {
+    /// One with these clauses. All of those serve the same value.
+    pub fn find(&self, when: &[Value]) -> Option<&PartialKillSwitch> {
+        self.0.values().find(|one| one.is_for(when))
+    }
+
+    /// The variant whose value a new one serves. As in a full disable, a boolean is not left to the caller's default.
+    pub fn off_variant(flag: &Flag, policy: &Policy) -> String {
         let flag = flag.clone().under(Some(policy));
         flag.control_variant().to_owned()
     }
 
-    /// Makes a policy serve `variant` to their subjects, before everything else that can serve another.
+    /// Makes a policy serve one of `variants` to the subjects of each, before everything else that can serve another.
     ///
     /// Clients look at individual targets before all rules, so the targets become rules too. That needs no new state
     /// format, and so every client obeys.
-    pub fn lay_over(&self, policy: &mut Policy, variant: &str) {
+    pub fn lay_over(&self, policy: &mut Policy, variants: &[String]) {
+        debug_assert_eq!(variants.len(), self.0.len());
         let mut rules = Vec::new();
-        for (id, switch) in &self.0 {
+        for ((id, switch), variant) in self.0.iter().zip(variants) {
             rules.push(AddedRule::KillSwitch.rule(id, switch.clauses(), variant));
         }
         for (at, target) in std::mem::take(&mut policy.targets).into_iter().enumerate() {

@@ -126,8 +126,8 @@ async fn unreached_reads(
         )));
     }
     warnings.push(Code::Note.warning(format!(
-        "a read without {} keeps the feature; in a minute, this names every service \
-         that makes one: pennon flag usage {} --env {environment}",
+        "a read without {} keeps the feature; in a minute, pennon doctor names the services \
+         that make one, and so does pennon flag usage {} --env {environment} for that flag",
         Vec::from_iter(attributes).join(" or "),
         first.key()
     )));
@@ -146,11 +146,13 @@ pub(crate) async fn enable(call: Call) -> Result<Answer, Problem> {
     let mut notes = Vec::new();
     let when = read_conditions(body.when, &mut notes).map_err(invalid)?;
     let (rest, ended) = partial_kill_switches::ended(&view, &policy, &when).map_err(invalid)?;
-    notes.push(Code::KillSwitch.warning(format!(
-        "this ends the kill switch where {}, which was {}",
-        audience(&when),
-        ended.record()
-    )));
+    for switch in ended {
+        notes.push(Code::KillSwitch.warning(format!(
+            "this ends the kill switch where {}, which was {}",
+            audience(&switch.when),
+            switch.record()
+        )));
+    }
     let object = policy.sibling(Kind::PartialKillSwitch);
     let operation = match rest.to_value() {
         Value::Null => Operation::Delete,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::present::partial_kill_switches;
 use pennon_editing::stored;
 use pennon_evaluator::Fault;
 use pennon_evaluator::{EnvironmentKey, Subject, Version, json_kind};
@@ -330,6 +331,7 @@ pub(crate) async fn flag_status(call: Call) -> Result<Answer, Problem> {
         flag: flag.to_string(),
         environment: read.key.to_string(),
         enabled,
+        off_for: partial_kill_switches::exceptions(&read.view, &policy),
         config_version: version,
         exposures: exposures::of_flag(core, &read.key, &flag),
         last_change: last_change(core, &policy).await?
