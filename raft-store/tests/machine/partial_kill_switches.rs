@@ -137,9 +137,9 @@ fn its_subjects_get_what_a_full_disable_gives_and_the_others_what_they_had() {
             off.written(vec![put(policy(key), &disabled.to_string())]);
             let [before, full, partial] = [&untouched, &off, &partly_off].map(snapshot);
             for subject in subjects(Some("iOS")).chain(subjects(Some("tv"))) {
-                // Clients look at prerequisites first, and a subject that fails one never had the feature.
+                // Clients look at the switch and the prerequisites first, and such a subject has the off variant anyway.
                 let expected = match before.evaluate(key, &subject).reason {
-                    Reason::PrerequisiteFailed => served(&before, &subject),
+                    Reason::Disabled | Reason::PrerequisiteFailed => served(&before, &subject),
                     _ => served(&full, &subject),
                 };
                 assert_eq!(served(&partial, &subject), expected, "{seed}");
