@@ -76,6 +76,37 @@ async fn a_leader_that_nobody_can_call_is_replaced_although_it_takes_its_own_wri
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_first_successor_wins_although_the_leader_keeps_writing() {
+    for (size, sync_ms) in [(3, 5), (3, 30), (5, 5), (5, 30)] {
+        let cluster = Cluster::start(size).await;
+        let (leader, before) = led(&cluster).await;
+        for disk in &cluster.disks {
+            disk.set_sync_time(Duration::from_millis(sync_ms));
+        }
+        cluster.network.cut(&peer(leader), true);
+        let (cut, core) = (Instant::now(), cluster.core(leader).await);
+        let writing = async {
+            for number in 0.. {
+                let _ = core.submit(flag_on(number % 2), WITHIN).await;
+                tokio::time::sleep(Duration::from_millis(3)).await;
+            }
+        };
+        let other = cluster.core((leader + 1) % size).await;
+        tokio::select! {
+            biased;
+            written = other.submit(flag_on(2), WITHIN) => drop(written.unwrap()),
+            () = writing => {}
+        }
+        let (took, terms) = (cut.elapsed(), other.status().term - before.term);
+        assert!(
+            terms == 1 && took < Duration::from_secs(3),
+            "{size} nodes with syncs of {sync_ms} ms: {terms} terms in {took:?}"
+        );
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_that_is_cut_off_by_itself_deposes_nobody() {
     let cluster = Cluster::start(3).await;
     let (leader, before) = led(&cluster).await;

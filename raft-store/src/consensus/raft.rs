@@ -194,6 +194,8 @@ pub struct Raft {
     turns: Arc<Mutex<()>>,
     /// When entries or a heartbeat came last.
     heard: Arc<std::sync::Mutex<Option<Instant>>>,
+    /// See [`Raft::hold_entries`].
+    hold: watch::Sender<Option<progress::Hold>>,
     acknowledged: Arc<Acknowledged>,
     campaigns: Arc<Campaigns>,
     /// Counts the requests that brought entries or a part of a snapshot.
@@ -300,6 +302,7 @@ impl Raft {
             receiving,
             turns: Arc::default(),
             heard: Arc::default(),
+            hold: watch::Sender::default(),
             acknowledged,
             campaigns,
             replications: Arc::default(),
@@ -572,6 +575,7 @@ impl Raft {
                 let request: wire::AppendRequest = self.open(body)?.1;
                 if !request.entries.is_empty() {
                     self.replications.fetch_add(1, Ordering::Relaxed);
+                    self.wait_for_hold(request.vote.leader_id.term).await;
                 }
                 let ids = request.entries.iter().map(|entry| entry.log_id);
                 self.check_agrees(

@@ -41,6 +41,9 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long each successor gets to start its election before the next one does.
 const TURN: Duration = Duration::from_secs(1);
 
+/// How long a voter takes no entries after it found a majority against its leader. That outlasts a turn and the next poll.
+const HOLD: Duration = Duration::from_secs(2);
+
 /// How long a voter is without a leader before it warns, and the time between its warnings.
 const LEADERLESS_MAX: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -228,12 +231,19 @@ impl Failover {
                 let _ = suspicions.changed().await;
                 continue;
             };
+            let polled_log = self.raft.last_log();
             let Some(place) = self.poll(term, cause).await else {
                 majority_since = None;
                 sleep(pause).await;
                 pause = POLL_PAUSE_MAX.min(2 * pause);
                 continue;
             };
+            // A leader that nobody can call may go on writing. A voter that takes one more entry then refuses the successor
+            // its vote, and each voter finds its own log the longest. So the logs stand still, and the poll is repeated.
+            self.raft.hold_entries(term.term, HOLD);
+            if self.raft.last_log() != polled_log {
+                continue;
+            }
             let turn = *majority_since.get_or_insert_with(Instant::now) + TURN * place;
             if Instant::now() < turn {
                 // The leader may recover, or another successor stand, so the turn needs a new poll.

@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep_until};
+
 use super::{Raft, Rpc};
 
 /// Two counts that stand still while a follower waits for its leader.
@@ -14,7 +16,33 @@ pub struct Activity {
     pub pieces: u64,
 }
 
+/// The entries of this term's leader wait until then.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hold {
+    term: u64,
+    until: Instant,
+}
+
 impl Raft {
+    /// Delays the entries from the leader of a term, as a slow link would, so that this log stands still for an election.
+    pub fn hold_entries(&self, term: u64, length: Duration) {
+        let until = Instant::now() + length;
+        self.hold.send_replace(Some(Hold { term, until }));
+    }
+
+    pub(super) async fn wait_for_hold(&self, term: u64) {
+        loop {
+            let hold = *self.hold.borrow();
+            match hold {
+                // It may have been extended meanwhile.
+                Some(hold) if hold.term == term && Instant::now() < hold.until => {
+                    sleep_until(hold.until).await;
+                }
+                _ => return,
+            }
+        }
+    }
+
     /// Notes that a peer's request has arrived.
     pub fn note_peer_call(&self) {
         self.campaigns.on_peer_call();
