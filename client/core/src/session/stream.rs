@@ -31,8 +31,8 @@ const MESSAGE_TIME_MAX: Duration = Duration::from_secs(60);
 const HEARTBEATS_MISSED_MAX: u32 = 3;
 /// Or after this time, if a heartbeat was due long before. TCP doubles the time after which it sends once more
 /// what was lost: what a partition of some seconds swallowed may come seconds after its end, but a new
-/// stream has it at once.
-const SILENCE_LONG: Duration = Duration::from_millis(3_500);
+/// stream has it at once. A node that lags may still send for 1.8 s before it falls silent, and both count toward I16.
+const SILENCE_LONG: Duration = Duration::from_secs(3);
 /// Bounds on what is taken for that time, whatever a node says.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
 const SILENCE_MAX: Duration = Duration::from_secs(300);

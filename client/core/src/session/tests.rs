@@ -608,7 +608,7 @@ fn a_silent_stream_is_left_after_three_heartbeats() {
 
 #[test]
 fn long_silence_is_left_sooner_than_three_heartbeats() {
-    for (heartbeat, silence) in [(2_000, 3_500), (100, 300), (60_000, 90_000)] {
+    for (heartbeat, silence) in [(2_000, 3_000), (100, 300), (60_000, 90_000)] {
         let mut s = Script::holding(1, 5);
         let mut hello = hello_of("A", Intent::None, 5);
         if let StreamMessage::Hello {

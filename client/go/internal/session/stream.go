@@ -14,7 +14,7 @@ const (
 	messageTimeMax = time.Minute
 
 	heartbeatsMissedMax = 3
-	silenceLong         = 3500 * time.Millisecond
+	silenceLong         = 3 * time.Second
 	silenceMin          = 200 * time.Millisecond
 	silenceMax          = 5 * time.Minute
 

@@ -22,7 +22,7 @@ final class Attempt {
 
   private static final long HELLO_MIN = SECOND;
   private static final long MESSAGE_MAX = 60 * SECOND;
-  private static final long SILENCE_LONG = 3_500 * MILLISECOND;
+  private static final long SILENCE_LONG = 3 * SECOND;
   private static final long SILENCE_MIN = 200 * MILLISECOND;
   private static final long SILENCE_MAX = 300 * SECOND;
 
