@@ -196,6 +196,7 @@ pub struct Raft {
     heard: Arc<std::sync::Mutex<Option<Instant>>>,
     /// See [`Raft::hold_entries`].
     hold: watch::Sender<Option<progress::Hold>>,
+    deposed: watch::Sender<Option<progress::Deposed>>,
     acknowledged: Arc<Acknowledged>,
     campaigns: Arc<Campaigns>,
     /// Counts the requests that brought entries or a part of a snapshot.
@@ -303,6 +304,7 @@ impl Raft {
             turns: Arc::default(),
             heard: Arc::default(),
             hold: watch::Sender::default(),
+            deposed: watch::Sender::default(),
             acknowledged,
             campaigns,
             replications: Arc::default(),
@@ -589,6 +591,9 @@ impl Raft {
             }
             Rpc::PreVote | Rpc::Vote => {
                 let request: wire::VoteRequest = self.open(body)?.1;
+                if matches!(rpc, Rpc::PreVote) {
+                    self.check_is_not_deposed(request.vote.leader_id.voted_for)?;
+                }
                 let request = request.received_by(self.inner.metrics().borrow_watched().vote);
                 let result = match rpc {
                     Rpc::PreVote => self.inner.pre_vote(request).await,

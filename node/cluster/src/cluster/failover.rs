@@ -241,6 +241,10 @@ impl Failover {
             // A leader that nobody can call may go on writing. A voter that takes one more entry then refuses the successor
             // its vote, and each voter finds its own log the longest. So the logs stand still, and the poll is repeated.
             self.raft.hold_entries(term.term, HOLD);
+            // One that has restarted is as good as any other.
+            if cause != Cause::Exited {
+                self.raft.refuse_pre_votes_of(term.leader);
+            }
             if self.raft.last_log() != polled_log {
                 continue;
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::{Raft, Rpc};
+use super::{ELECTION_DEADLINE, Raft, Rpc};
 
 /// Two counts that stand still while a follower waits for its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,29 @@ pub(super) struct Hold {
     until: Instant,
 }
 
+/// A leader that a majority has found useless, and until when it gets no pre-vote from this node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deposed {
+    leader: u64,
+    until: Instant,
+}
+
 impl Raft {
+    /// Keeps a useless leader from coming back while its successor waits for a voter's slow disk. Its log is the longest.
+    pub fn refuse_pre_votes_of(&self, leader: u64) {
+        let until = Instant::now() + ELECTION_DEADLINE;
+        self.deposed.send_replace(Some(Deposed { leader, until }));
+    }
+
+    pub(super) fn check_is_not_deposed(&self, candidate: u64) -> Result<(), String> {
+        match *self.deposed.borrow() {
+            Some(Deposed { leader, until }) if leader == candidate && Instant::now() < until => {
+                Err("a majority has just replaced this candidate as the leader".into())
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Delays the entries from the leader of a term, as a slow link would, so that this log stands still for an election.
     pub fn hold_entries(&self, term: u64, length: Duration) {
         let until = Instant::now() + length;
