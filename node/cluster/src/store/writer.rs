@@ -356,7 +356,7 @@ impl Task {
         }
     }
 
-    /// Moves queued kill switches to the front. True if the next batch starts with one.
+    /// Moves queued kill switches to the front. True if there is one.
     fn prefer_kill_switches(&mut self, view: &MachineView) -> bool {
         if self.urgent_streak >= URGENT_STREAK_MAX
             || !self.urgency.is_raised.swap(false, Ordering::AcqRel)
@@ -564,10 +564,11 @@ fn aside<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Moves kill switches to the front, and keeps the order otherwise. True if one is at the front.
+/// Moves kill switches to the front, and keeps the order otherwise. True if there is one.
 ///
 /// One stays behind a write that would turn its flag on again: an unconditional one, or any if the flag is off, because
-/// the kill switch then leaves the version that a condition names.
+/// the kill switch then leaves the version that a condition names. Both move ahead together, because in an overload
+/// that write may have seconds of others before it.
 fn kill_switches_first<T>(
     queue: &mut VecDeque<T>,
     request: fn(&T) -> &Request,
@@ -582,22 +583,33 @@ fn kill_switches_first<T>(
         .map(|write| write.object.clone())
         .collect();
     let mut rewritten = BTreeSet::new();
-    let (mut first, mut rest): (VecDeque<T>, VecDeque<T>) = queue.drain(..).partition(|one| {
-        let (request, writes) = (request(one), || request(one).writes.iter());
-        if request.is_kill_switch() {
-            return !writes().any(|write| rewritten.contains(&write.object));
+    let [mut first, mut next, mut rest] = [const { VecDeque::new() }; 3];
+    for one in queue.drain(..) {
+        let writes = || request(&one).writes.iter();
+        if request(&one).is_kill_switch() {
+            match writes().any(|write| rewritten.contains(&write.object)) {
+                true => next.push_back(one),
+                false => first.push_back(one),
+            }
+            continue;
         }
-        let overwrites = writes().filter(|write| {
+        let mut undoes = false;
+        for write in writes().filter(|write| switched.contains(&write.object)) {
             let is_unconditional = matches!(write.expected, Expected::Any | Expected::Present);
-            switched.contains(&write.object) && (is_unconditional || is_off(&write.object))
-        });
-        rewritten.extend(overwrites.map(|write| write.object.clone()));
-        false
-    });
-    let has_one = !first.is_empty();
+            if is_unconditional || is_off(&write.object) {
+                rewritten.insert(write.object.clone());
+                undoes = true;
+            }
+        }
+        match undoes {
+            true => next.push_back(one),
+            false => rest.push_back(one),
+        }
+    }
+    first.append(&mut next);
     first.append(&mut rest);
     *queue = first;
-    has_one
+    !switched.is_empty()
 }
 
 /// The JSON bytes that planning a change set goes through.
@@ -626,7 +638,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kill_switches_pass_everything_but_writes_that_would_undo_them() {
+    fn kill_switches_pass_everything_and_take_along_writes_that_would_undo_them() {
         let (put, off, exactly) = (
             Operation::Put("{}".into()),
             Operation::Enable(false),
@@ -656,7 +668,7 @@ mod tests {
         ));
         assert_eq!(
             Vec::from_iter(queue.iter().map(|(n, _)| *n)),
-            [4, 5, 0, 1, 2, 3, 6]
+            [4, 5, 0, 2, 3, 6, 1]
         );
     }
 }
