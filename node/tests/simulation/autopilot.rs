@@ -116,6 +116,24 @@ async fn each_voter_in_turn_loses_its_volume_and_replaces_itself() {
     cluster.stop().await;
 }
 
+#[tokio::test(start_paused = true)]
+#[ignore = "slow"]
+async fn a_spare_whose_idle_disk_hangs_does_not_stop_writes() {
+    let mut cluster = three().await;
+    set(&cluster, 3).await;
+    start(&mut cluster, 3, false).await;
+    members(&cluster, "N0 N1 N2 n3").await;
+    pause(15).await;
+    cluster.disks[3].set_sync_time(Duration::from_secs(3_600));
+    let follower = (cluster.leader().await + 1) % 3;
+    stop(&mut cluster, follower).await;
+    // Nothing is written until autopilot has acted, so nothing shows the hang before.
+    pause(40).await;
+    let core = leader(&cluster).await;
+    core.submit(flag_on(1), 5 * SECOND).await.unwrap();
+    cluster.disks[3].set_sync_time(Duration::ZERO);
+}
+
 async fn verdict(cluster: &Cluster) -> String {
     leader(cluster).await.cluster_view(SECOND).await.verdict
 }
