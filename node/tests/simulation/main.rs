@@ -13,6 +13,7 @@ mod away;
 mod canaries;
 mod clocks;
 mod counts;
+mod distant;
 mod ended;
 mod event_budgets;
 mod event_loss;
@@ -76,6 +77,8 @@ struct Cluster {
     /// By how many hours the time of day of each node is off.
     hours: [Arc<AtomicI64>; 8],
     clock: TokioClock,
+    /// Between the nodes that start from now on.
+    round_trip: Duration,
 }
 
 /// tokio's clock, with a time of day that can be set.
@@ -156,6 +159,7 @@ impl Cluster {
             starts: 0,
             hours: Default::default(),
             clock: TokioClock::start(),
+            round_trip: Duration::ZERO,
         };
         for at in 0..size {
             cluster.nodes.push(None);
@@ -203,7 +207,10 @@ impl Cluster {
                 tokio: self.clock,
                 hours: self.hours[at].clone(),
             }),
-            connect: Arc::new(self.network.at(host)),
+            connect: Arc::new(distant::Distant {
+                network: self.network.at(host),
+                round_trip: self.round_trip,
+            }),
             seed: at as u64 * 1000 + self.starts,
             api: Box::new(self.network.listen(&format!("{host}:7400"))),
             peer: Box::new(self.network.listen(&format!("{host}:7500"))),

@@ -3,8 +3,9 @@
 //! Every such campaign begins with a pre-vote, so the network holds it back by not asking for one. A leadership transfer
 //! and a [succession](super::raft::Raft::succeed) skip the pre-vote, and are never held back.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -16,6 +17,9 @@ const PAUSE_FACTOR: u32 = 3;
 
 /// The longest pause, so that one very slow vote does not keep a node out for minutes.
 const PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// A pre-vote that has had no answer for longer is not crossing another, but lost.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 
 /// Leaves the election of a term time to finish.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +33,8 @@ struct Pause {
 pub(crate) struct Campaigns {
     node: u64,
     pause: Mutex<Option<Pause>>,
+    /// When this node asked each peer for the pre-vote that it still awaits.
+    asked: Mutex<BTreeMap<u64, Instant>>,
     /// This node was replaced as the leader, and no peer has called it since.
     awaits_call: AtomicBool,
     /// A planted bug: the disk's speed is ignored.
@@ -40,6 +46,7 @@ impl Campaigns {
         Self {
             node,
             pause: Mutex::default(),
+            asked: Mutex::default(),
             awaits_call: AtomicBool::new(false),
             is_hasty: AtomicBool::new(false),
         }
@@ -85,6 +92,26 @@ impl Campaigns {
         if has_led && !is_own(next) {
             self.awaits_call.store(true, Ordering::Relaxed);
         }
+    }
+
+    fn asked(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
+        self.asked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn on_pre_vote_asked(&self, peer: u64) {
+        self.asked().insert(peer, Instant::now());
+    }
+
+    pub(crate) fn on_pre_vote_ended(&self, peer: u64) {
+        self.asked().remove(&peer);
+    }
+
+    /// Whether this node goes before a peer whose pre-vote has crossed its own.
+    ///
+    /// If each granted the other's, both would stand and split the vote. Between distant voters that is the usual case.
+    pub(crate) fn goes_before(&self, peer: u64) -> bool {
+        let asked_at = self.asked().get(&peer).copied();
+        self.node < peer && asked_at.is_some_and(|at| at.elapsed() < ROUND_TRIP_MAX)
     }
 
     pub(crate) fn on_peer_call(&self) {

@@ -592,7 +592,7 @@ impl Raft {
             Rpc::PreVote | Rpc::Vote => {
                 let request: wire::VoteRequest = self.open(body)?.1;
                 if matches!(rpc, Rpc::PreVote) {
-                    self.check_is_not_deposed(request.vote.leader_id.voted_for)?;
+                    self.check_pre_vote(&request)?;
                 }
                 let request = request.received_by(self.inner.metrics().borrow_watched().vote);
                 let result = match rpc {

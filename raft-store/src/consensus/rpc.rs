@@ -476,8 +476,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let why = CallError::Refused("this node's campaigns are paused".into());
             return Err(self.rpc_error(RPCTypes::Vote, why));
         }
-        self.request_vote(Rpc::PreVote, rpc.into(), option.hard_ttl())
-            .await
+        let (campaigns, peer) = (self.network.campaigns.clone(), self.envelope.to);
+        campaigns.on_pre_vote_asked(peer);
+        let response = self.request_vote(Rpc::PreVote, rpc.into(), option.hard_ttl());
+        let response = response.await;
+        campaigns.on_pre_vote_ended(peer);
+        response
     }
 
     async fn transfer_leader(

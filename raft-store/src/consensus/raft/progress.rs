@@ -6,6 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::{ELECTION_DEADLINE, Raft, Rpc};
+use crate::consensus::rpc::wire::VoteRequest;
+use crate::consensus::types::log_id;
 
 /// Two counts that stand still while a follower waits for its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,13 +39,21 @@ impl Raft {
         self.deposed.send_replace(Some(Deposed { leader, until }));
     }
 
-    pub(super) fn check_is_not_deposed(&self, candidate: u64) -> Result<(), String> {
-        match *self.deposed.borrow() {
-            Some(Deposed { leader, until }) if leader == candidate && Instant::now() < until => {
-                Err("a majority has just replaced this candidate as the leader".into())
-            }
-            _ => Ok(()),
+    /// Refuses a pre-vote that Raft would grant, if the election would do harm.
+    pub(super) fn check_pre_vote(&self, request: &VoteRequest) -> Result<(), String> {
+        let candidate = request.vote.leader_id.voted_for;
+        if let Some(deposed) = *self.deposed.borrow()
+            && deposed.leader == candidate
+            && Instant::now() < deposed.until
+        {
+            return Err("a majority has just replaced this candidate as the leader".into());
         }
+        // A candidate with a longer log refuses this node, so it must not be refused too.
+        let is_ahead = request.last_log_id.as_ref().map(log_id) > self.last_log();
+        if !is_ahead && self.campaigns.goes_before(candidate) {
+            return Err("this node is asking for a pre-vote too, and has the lower id".into());
+        }
+        Ok(())
     }
 
     /// Delays the entries from the leader of a term, as a slow link would, so that this log stands still for an election.
