@@ -284,6 +284,9 @@ test(
     await ui.inspect('partial-review');
     await ui.confirm('Turn off');
     await expect(page.locator('.kill-switch')).toHaveText(/^Off where platform is ios\..*INC-7$/);
+    await expect(page.locator('summary', { hasText: 'INC-7' })).toContainText(
+      'Turn off where platform is ios',
+    );
     await ui.inspect('partial-standing');
     expect(await cluster.variant('u', { platform: 'iOS' })).toBe('off');
     expect(await cluster.variant('u', { platform: 'web' })).toBe('on');

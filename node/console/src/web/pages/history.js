@@ -46,8 +46,8 @@ function diffOf({ kind, key, environment, version, ...line }, flags) {
 
 /** @param {Json} line @param {Json} scope The flag and environment that the page already names. */
 function sentence({ kind, environment, key, op, title, short_title, after }, scope) {
-  // A rollout's step or its end changes what the policy serves.
-  if (kind === 'overlay')
+  // A rollout's step, a kill switch for some subjects, and their ends change what the policy serves.
+  if (kind === 'overlay' || kind === 'partial-kill-switch')
     return sentence({ kind: 'policy', environment, key, op: 'change', title }, scope);
   if (kind === 'pending' && title) return pendingTitle({ title, short_title }, after, scope);
   if (key === scope.flag) {
