@@ -34,10 +34,11 @@ impl Control {
                     Fault::FrozenVolume,
                 ],
             ),
-            // With syncs of two seconds, one of the hasty elections can succeed by chance within the bound.
-            Control::HastyElections => {
-                leader_fails(Disks::AllSlow(3_000), [Fault::Filter(Filter::Outbound)])
-            }
+            // With fewer candidates or faster syncs, one of the hasty elections succeeds by chance within the bound.
+            Control::HastyElections => Parameters {
+                nodes: 5,
+                ..leader_fails(Disks::AllSlow(3_000), [Fault::Filter(Filter::Outbound)])
+            },
             Control::KeepsClients => leader_fails(Disks::Usual, [Fault::Partition(Shape::Apart)]),
             Control::TrickleExcuses => leader_fails(Disks::Usual, [TRICKLE]),
             Control::Pending(_) => Parameters {

@@ -24,10 +24,10 @@ const LEADER_CHANGE_MS: u64 = 6_000;
 /// How long the one slow sync of [`Disks::SlowOnce`] takes.
 const SLOW_ONCE_MS: u64 = 3_000;
 
-/// A write that takes longer than an episode to leave the leader.
+/// A write that takes longer than an episode to leave the leader, on a link that still carries the answers to reads.
 pub(crate) const TRICKLE: Fault = Fault::Narrow {
-    bytes_per_second: 20_000,
-    ids: 20_000,
+    bytes_per_second: 60_000,
+    ids: 40_000,
 };
 
 /// A time during which the same faults last.

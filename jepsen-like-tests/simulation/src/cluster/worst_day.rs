@@ -35,10 +35,12 @@ impl Cluster {
         }
     }
 
-    /// Sends a large write to any node. Other faults may have taken the quorum, so any outcome will do.
+    /// Sends a large write to the leader. Other faults may have taken the quorum, so any outcome will do.
     pub(crate) fn write_segment(&mut self, ids: usize) {
         let seed = self.visitor.roll();
-        let target = self.target(seed as usize % self.members.len());
+        // A follower would have to forward it over the narrow link first, so it would hold up nothing.
+        let at = self.leader().unwrap_or(seed as usize % self.members.len());
+        let target = self.target(at);
         self.visitor.end(Power::NoProcess);
         let write = |_| async move { drop(target.write_segment(ids, seed).await) };
         if let Err(why) = self.visitor.start(write) {
