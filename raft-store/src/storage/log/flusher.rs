@@ -427,7 +427,8 @@ impl Round<'_> {
     fn flush(&mut self) -> io::Result<()> {
         if self.writer.body_len() > 0 {
             self.add_committed();
-            let began = Instant::now();
+            // On the log's own thread this is real time. In a simulation, real time would show in the metrics.
+            let began = tokio::time::Instant::now();
             let placed = self.writer.write(false)?;
             self.shared.options.on_write.tell(|| began.elapsed());
             self.shared.lock().index.settle(&placed);
