@@ -58,11 +58,16 @@ const post =
 const savedPolicy = async ({ cluster, env, flag }) =>
   (await cluster.call(`environments/${env}/policies/${flag}?consistency=linearizable`)).value;
 
+const savedStep = async ({ cluster, env, flag }) => {
+  const { items } = await cluster.call(`environments/${env}/overlays?consistency=linearizable`);
+  return items.find(({ key }) => key === flag)?.value;
+};
+
 /** A rollout starts and ends through a pending change, which may be applied after the response. */
 const steer = (verb, body) => async (job) => {
-  const before = await savedPolicy(job);
+  const before = await savedStep(job);
   await post(verb, body)(job);
-  await expect.poll(() => savedPolicy(job)).not.toEqual(before);
+  await expect.poll(() => savedStep(job)).not.toEqual(before);
 };
 
 const command =
@@ -112,7 +117,8 @@ function addRule(clause, serve) {
       await ui.fill('Attribute', clause.attribute);
       await ui.choose('Operator', clause.op);
       await ui.fill('Values', clause.values.join());
-      const box = page.locator('.rule').last();
+      // The step of a running rollout is shown after the rules, and has no fields.
+      const box = page.locator('.rule', { has: page.getByLabel('Values') }).last();
       await (isVariant ? box.getByLabel('Serve').selectOption(serve) : fillShares(box, serve));
     },
   );
@@ -345,7 +351,7 @@ const JOBS = {
       'percentage after a kept rollout',
       [empty, rollout],
       [keep, setShares({ on: 50 })],
-      ({ rules: [{ serve }] }) => policy([], split('on=50 off=50', { salt: serve.rollout.salt })),
+      (_, step) => policy([], split('on=50 off=50', { salt: step.rule.serve.rollout.salt })),
     ],
   ],
 };
@@ -360,7 +366,10 @@ async function compare(
   for (const [via, env] of Object.entries(ENVIRONMENTS)) {
     const job = { page, ui, cluster, env, flag };
     for (const prepare of start) await prepare(job);
-    const wanted = typeof expected === 'function' ? expected(await savedPolicy(job)) : expected;
+    const wanted =
+      typeof expected === 'function'
+        ? expected(await savedPolicy(job), await savedStep(job))
+        : expected;
     if (via === 'console') {
       // A new page load starts from the prepared state.
       await page.goto('about:blank');
