@@ -290,8 +290,30 @@ impl Metrics {
         }
         let mut text = String::new();
         encode(&mut text, &page.0)?;
-        Ok(with_counter_suffixes(&text))
+        Ok(with_counter_suffixes(&with_sorted_series(&text)))
     }
+}
+
+/// The encoder writes a metric's series in the order of a hash table. Sorted, equal states give equal pages.
+fn with_sorted_series(text: &str) -> String {
+    let mut lines = Vec::from_iter(text.split_inclusive('\n'));
+    for metric in lines.split_mut(|line| line.starts_with('#')) {
+        // The sort is stable, so the lines of one histogram keep their order.
+        metric.sort_by_key(|line| series_labels(line));
+    }
+    lines.concat()
+}
+
+/// The labels of a sample, without the bound of a histogram's bucket, which the encoder writes first.
+fn series_labels(line: &str) -> &str {
+    let (Some(open), Some(close)) = (line.find('{'), line.rfind('}')) else {
+        return "";
+    };
+    let labels = &line[open + 1..close];
+    if !labels.starts_with("le=") {
+        return labels;
+    }
+    labels.split_once(',').map_or("", |(_, others)| others)
 }
 
 /// The encoder writes OpenMetrics, which describes the counter `x_total` as `x`. Prometheus's format uses the full name.
@@ -714,6 +736,27 @@ impl Process {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn equal_histograms_give_equal_pages_with_their_buckets_in_order() {
+        let page = || {
+            let metrics = Metrics::default();
+            for operation in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+                metrics.answered(operation, StatusCode::OK, Duration::ZERO);
+            }
+            let mut registry = Registry::default();
+            registry.register("time", "", metrics.request_times);
+            let mut text = String::new();
+            encode(&mut text, &registry).unwrap();
+            text
+        };
+        let unsorted = page();
+        let sorted = with_sorted_series(&unsorted);
+        assert_eq!(sorted, with_sorted_series(&page()));
+        let of_first = unsorted.lines().filter(|line| line.contains("\"a\""));
+        let of_first = Vec::from_iter(of_first).join("\n");
+        assert!(sorted.contains(&of_first), "{sorted}");
+    }
 
     #[test]
     fn a_disk_that_became_slow_shows_soon_however_long_it_was_quick() {
