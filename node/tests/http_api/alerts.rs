@@ -150,6 +150,25 @@ async fn any_reason_of_a_kill_switch_is_cleaned_and_none_is_refused() {
     node.shutdown().await;
 }
 
+#[tokio::test]
+async fn any_actor_of_a_kill_switch_is_cleaned_and_none_is_refused() {
+    let (node, api) = furnished().await;
+    let long = "a".repeat(600);
+    for (given, stored) in [
+        ("", "anonymous"),
+        ("ada\tlovelace", "ada lovelace"),
+        (&long, &long[..255]),
+    ] {
+        let path = format!("{PROD}/flags/a:disable");
+        let actor = [("pennon-actor", given)];
+        api.send("POST", &path, &actor, None).await.ok();
+        let record = api.get(&format!("{PROD}/kill-switches/a")).await.ok().json;
+        assert_eq!(record["updated_by"], stored, "{given}");
+        enable(&api).await;
+    }
+    node.shutdown().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_query_error_in_grafana_disables_nothing() {
     let (node, api) = furnished().await;

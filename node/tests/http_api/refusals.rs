@@ -112,7 +112,6 @@ async fn requests_that_are_wrong_in_themselves() {
         ("if-match", "7"),
         ("if-none-match", "\"7\""),
         ("idempotency-key", "a b"),
-        ("pennon-actor", ""),
     ] {
         let headers = [(name, value), ("if-match", "*")];
         let headers = if name.starts_with("if-") {

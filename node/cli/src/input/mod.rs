@@ -2,7 +2,7 @@
 
 pub(crate) mod document;
 mod local_time;
-pub(crate) mod reason;
+pub mod reason;
 pub(crate) mod size;
 pub(crate) mod source;
 pub mod values;

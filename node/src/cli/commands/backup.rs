@@ -46,8 +46,6 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{AppliedFile, Predecessor, StoredValue};
 use serde_json::{Value, json};
 
-/// The longest reason that a node accepts, in bytes.
-const REASON_LEN_MAX: usize = 1_000;
 
 #[derive(Args, Debug)]
 #[command(
@@ -470,8 +468,7 @@ async fn repeat_kill_switches(context: &CliContext, backup: &Machine) -> Result<
         if context.find(&named(id)).await?.is_some() {
             continue;
         }
-        let mut reason = format!("restored: {record}");
-        reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
+        let reason = format!("restored: {record}");
         let disable = ops::DisableFlag::new(environment.as_str(), id.key());
         context.call(disable.reason(reason.as_str())).await?;
         context
@@ -498,8 +495,7 @@ async fn repeat_partial_kill_switches(
                 if standing.find(&switch.when).is_some() {
                     continue;
                 }
-                let mut reason = format!("restored: {}", switch.record());
-                reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
+                let reason = format!("restored: {}", switch.record());
                 let words = partial_kill_switches::in_words(&switch);
                 let mut selection = FlagSelection::default();
                 selection.flags = Some(vec![id.key().into()]);

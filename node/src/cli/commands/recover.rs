@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::terminal::{Terminal, shown};
 use pennon_cli::remote::connection::{CliContext, ConnectionArgs, URL_DEFAULT, read_token};
+use pennon_client::api::clean_reason;
 use pennon_cluster::clock::{Clock, SystemClock};
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_raft_store::backup::{Amendments, FirstNode, Recovered, Remains, Source};
@@ -76,7 +77,7 @@ pub(crate) struct RecoverCommand {
     replace: Option<String>,
 
     /// Reason to record in the history
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true, value_parser = pennon_cli::input::reason::parser())]
     reason: Option<String>,
 }
 
@@ -179,10 +180,11 @@ impl RecoverCommand {
         }
         let actor =
             std::env::var("USER").map_or("recover".into(), |user| format!("recover ({user})"));
+        let reason = self.reason.as_deref().and_then(clean_reason);
         Ok(Amendments {
             disable,
             replace: self.replace.is_some(),
-            origin: Some(Origin::new(&actor, self.reason.as_deref())),
+            origin: Some(Origin::new(&actor, reason.as_deref())),
         })
     }
 

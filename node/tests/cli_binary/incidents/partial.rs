@@ -276,4 +276,6 @@ fn a_reason_may_begin_with_a_hyphen_but_is_no_option() {
     assert_eq!(site.served(), [true; 3]);
     disable("- errors since 14:05").exits(0);
     site.run("kill-switch list -e prod").prints("- errors");
+    site.run("flag disable f -e prod --reason=-word").exits(0);
+    site.run("kill-switch list -e prod").prints("-word");
 }

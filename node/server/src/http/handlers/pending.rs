@@ -258,7 +258,7 @@ async fn try_queries(call: &Call, ramp: &Ramp) -> Result<Vec<Warning>, Problem> 
 
 fn author(call: &Call) -> Result<Author, Problem> {
     Ok(Author {
-        id: call.caller.holder(call.header("Pennon-Actor")?),
+        id: call.caller.holder(write::given_actor(call).as_deref()),
         actor: write::origin(call)?.actor.to_string(),
     })
 }

@@ -468,12 +468,17 @@ pub(super) fn given_reason(call: &Call) -> Option<String> {
     api::clean_reason(call.param("reason").or(header.as_deref())?)
 }
 
+/// The name that the caller claims. It is cleaned like a reason, so that it refuses no kill switch.
+pub(super) fn given_actor(call: &Call) -> Option<String> {
+    let header = call.headers().get("Pennon-Actor")?;
+    let mut actor = api::clean_reason(&String::from_utf8_lossy(header.as_bytes()))?;
+    actor.truncate(actor.floor_char_boundary(ACTOR_LEN_MAX));
+    Some(actor)
+}
+
 /// Who writes, under which request id, and why.
 pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
-    let actor = call.header("Pennon-Actor")?;
-    if let Some(actor) = actor {
-        check_text("Pennon-Actor", actor, ACTOR_LEN_MAX)?;
-    }
+    let actor = name_of(&call.caller, given_actor(call).as_deref())?;
     let reason = given_reason(call);
     if reason.is_none() && is_override(call) {
         return Err(Problem::parameter("reason", "is required for an override"));
@@ -486,7 +491,7 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
         reason.truncate(reason.floor_char_boundary(api::REASON_LEN_MAX));
         reason.extend(is_override(call).then_some(" (approval override)"));
     }
-    let mut origin = Origin::new(&name_of(&call.caller, actor)?, reason.as_deref());
+    let mut origin = Origin::new(&actor, reason.as_deref());
     origin.request = request_id(call)?;
     let from_files = call.header(FROM_FILES)?.unwrap_or("false").parse();
     let invalid = |_| Problem::in_header(FROM_FILES, "must be true or false");
@@ -523,14 +528,6 @@ fn name_of(caller: &Caller, claimed: Option<&str>) -> Result<String, Problem> {
         }
         (None, claimed) => Ok(claimed.unwrap_or(ANONYMOUS).to_owned()),
     }
-}
-
-fn check_text(name: &str, text: &str, max: usize) -> Result<(), Problem> {
-    if text.is_empty() || text.len() > max || text.chars().any(char::is_control) {
-        let message = format!("must have 1 to {max} bytes and no control characters");
-        return Err(Problem::in_header(name, message));
-    }
-    Ok(())
 }
 
 /// The request id that was given, if any.
