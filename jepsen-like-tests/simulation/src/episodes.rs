@@ -172,14 +172,8 @@ impl Parameters {
             _ => fail_ms,
         };
         if matches!(scenario.disks, Disks::SlowOnce) {
-            // A new segment or a purge would add slow syncs of its own.
-            self.segment_bytes = self.segment_bytes.max(1 << 20);
+            // A purge would add slow syncs of its own.
             self.raft.snapshot_every = RaftOptions::default().snapshot_every;
-        }
-        if sync_ms >= 1_000 {
-            // Each new segment takes several syncs. With a thousandth of the real size, the workload alone would
-            // then exceed what the log can take.
-            self.segment_bytes = self.segment_bytes.max(1 << 20);
         }
         let until_ms = from_ms + bound_ms(sync_ms) + SETTLED_MS;
         self.episodes.push(Episode {
@@ -213,6 +207,11 @@ impl Parameters {
         }
         let plan = self.written.get_or_insert_default();
         for (during, target, fault) in faults {
+            if matches!(fault, Fault::SlowSync { sync_ms: 1_000.. }) {
+                // Each new segment takes several syncs. With a thousandth of the real size, the workload alone would
+                // exceed what the log can take, and the disk would still be busy long after the fault.
+                self.segment_bytes = self.segment_bytes.max(1 << 20);
+            }
             plan.push(Planned {
                 number: plan.len(),
                 at_ms: during.start,
