@@ -24,6 +24,7 @@ mod findings;
 mod full_disk;
 mod healed;
 mod history;
+mod lag;
 mod large;
 mod learners;
 mod links;

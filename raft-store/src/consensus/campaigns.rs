@@ -37,6 +37,8 @@ pub(crate) struct Campaigns {
     asked: Mutex<BTreeMap<u64, Instant>>,
     /// This node was replaced as the leader, and no peer has called it since.
     awaits_call: AtomicBool,
+    /// When it was last replaced as the leader.
+    replaced_at: Mutex<Option<Instant>>,
     /// A planted bug: the disk's speed is ignored.
     is_hasty: AtomicBool,
 }
@@ -48,6 +50,7 @@ impl Campaigns {
             pause: Mutex::default(),
             asked: Mutex::default(),
             awaits_call: AtomicBool::new(false),
+            replaced_at: Mutex::default(),
             is_hasty: AtomicBool::new(false),
         }
     }
@@ -91,7 +94,14 @@ impl Campaigns {
         // the longest log, so it would win the next election, and be as useless as before.
         if has_led && !is_own(next) {
             self.awaits_call.store(true, Ordering::Relaxed);
+            *self.replaced_at() = Some(Instant::now());
         }
+    }
+
+    pub(crate) fn replaced_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.replaced_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn asked(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {

@@ -16,11 +16,12 @@ mod cursor;
 mod proposals;
 mod published;
 pub mod receipts;
+mod visits;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -44,6 +45,8 @@ pub use self::proposals::Participant;
 use self::published::PublishedView;
 pub use self::published::{Reads, Scope, heartbeat_of};
 use self::receipts::{Receipts, Seat, Start};
+use self::visits::Visits;
+pub use self::visits::dismissal_interval;
 use crate::leases::Leases;
 use crate::protocol::clients::ClientKey;
 use crate::roster::{LocalSessions, StreamSession};
@@ -86,6 +89,8 @@ pub struct Hub {
     /// What every client is told at the end: by how many there were, not how many are left.
     goodbye: OnceLock<Duration>,
     dismissal: watch::Sender<Dismissal>,
+    /// From the first dismissal of a lag until its end.
+    visits: Mutex<Option<Visits>>,
     receipts: Arc<Receipts>,
     reached: Mutex<Reached>,
     pub leases: Arc<Leases>,
@@ -141,6 +146,7 @@ impl Hub {
             open: AtomicU64::new(0),
             goodbye: OnceLock::new(),
             dismissal: watch::Sender::default(),
+            visits: Mutex::default(),
             receipts,
             reached: Mutex::default(),
         });
@@ -159,8 +165,9 @@ impl Hub {
         self.open.load(Ordering::Relaxed)
     }
 
-    /// Ends the streams that are open now with a goodbye, because this node lags. New ones are served.
+    /// Ends the streams that are open now with a goodbye, because this node lags. New ones are served for a while.
     pub fn dismiss(&self) {
+        self.visits().get_or_insert_default();
         let retry = dismissal_retry(self.streams());
         self.dismissal.send_modify(|dismissal| {
             dismissal.number += 1;
@@ -169,6 +176,26 @@ impl Hub {
         for (_, channel) in self.open_channels() {
             channel.wake();
         }
+    }
+
+    /// Lets streams stay, because this node does not lag.
+    pub fn end_dismissals(&self) {
+        *self.visits() = None;
+    }
+
+    /// Whether this node has sent its clients away, and still lags.
+    pub fn is_dismissing(&self) -> bool {
+        self.visits().is_some()
+    }
+
+    fn visits(&self) -> MutexGuard<'_, Option<Visits>> {
+        self.visits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// When a stream that opens now is sent away, if this node still lags then.
+    fn end_of_visit(&self, client: &ClientKey) -> Option<Duration> {
+        let stay = self.visits().as_mut()?.begin(client, self.streams())?;
+        Some(self.source.clock.monotonic() + stay)
     }
 
     /// How often [`Self::dismiss`] was called.
@@ -230,6 +257,7 @@ impl Hub {
             published: channel.follow(),
             cluster: hub.source.read_index.view().cluster().to_string(),
             dismissals_before: hub.dismissals(),
+            end_of_visit: client.and_then(|client| hub.end_of_visit(client)),
             open: Open { hub, channel, seat },
             drained: Box::pin(draining.clone().cancelled_owned()),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
@@ -358,6 +386,8 @@ pub struct Streaming {
     published: watch::Receiver<PublishedView>,
     draining: CancellationToken,
     dismissals_before: u64,
+    /// For a stream that was opened while the node lagged.
+    end_of_visit: Option<Duration>,
     /// Both are kept between waits, so that a message does not register them again.
     drained: Pin<Box<WaitForCancellationFutureOwned>>,
     timer: Pin<Box<Sleep>>,
@@ -466,17 +496,27 @@ impl Streaming {
                 self.cursor.hurry();
             }
             let now = self.now();
-            let dismissal = *self.open.hub.dismissal.borrow();
             match self.cursor.next(&published, now) {
                 // The client first gets all that this node has, because it may find nothing better.
-                Step::Wait(_) if dismissal.number > self.dismissals_before => {
-                    self.say_goodbye(&published, dismissal.retry);
+                Step::Wait(_) if self.is_dismissed(now) => {
+                    let retry = self.open.hub.dismissal.borrow().retry;
+                    self.say_goodbye(&published, retry);
                 }
                 Step::Wait(_) if self.queue_proposal(&published, now) => {}
-                Step::Wait(until) => self.wait(until.saturating_sub(now)).await?,
+                Step::Wait(heartbeat) => {
+                    let until = heartbeat.min(self.end_of_visit.unwrap_or(heartbeat));
+                    self.wait(until.saturating_sub(now)).await?;
+                }
                 step => self.send(&published, step).await?,
             }
         }
+    }
+
+    /// Whether the client is sent away because this node lags.
+    fn is_dismissed(&mut self, now: Duration) -> bool {
+        let hub = &self.open.hub;
+        let has_visit_ended = self.end_of_visit.take_if(|end| *end <= now).is_some();
+        hub.dismissals() > self.dismissals_before || (has_visit_ended && hub.is_dismissing())
     }
 
     fn say_goodbye(&mut self, published: &PublishedView, retry: Duration) {

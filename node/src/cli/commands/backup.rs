@@ -46,7 +46,6 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{AppliedFile, Predecessor, StoredValue};
 use serde_json::{Value, json};
 
-
 #[derive(Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,

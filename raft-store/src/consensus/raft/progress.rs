@@ -106,6 +106,11 @@ impl Raft {
         self.campaigns.pause()
     }
 
+    /// When another node last took the leadership from this one.
+    pub fn replaced_at(&self) -> Option<Instant> {
+        *self.campaigns.replaced_at()
+    }
+
     /// The term of this node's vote. Unlike the status, it changes before the vote is synced.
     pub fn voted_term(&self) -> Option<u64> {
         Some(self.log.state().vote?.term)

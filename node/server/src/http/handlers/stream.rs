@@ -74,10 +74,14 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         read::application(plane, application, left()).await?;
     }
     if let Some(since) = since {
-        // A node that lags sends this client away with the others, instead of letting it wait. (I16)
+        // A node that lags sends this client away like the others, instead of letting it wait. (I16)
+        let wait = match plane.hub.is_dismissing() {
+            true => Duration::ZERO,
+            false => left(),
+        };
         let reached = tokio::select! {
             biased;
-            reached = plane.at_least(since, left()) => reached,
+            reached = plane.at_least(since, wait) => reached,
             () = plane.hub.next_dismissal() => plane.at_least(since, Duration::ZERO).await,
         };
         reached.map_err(|why| Problem::read(&why))?; // I6

@@ -132,6 +132,7 @@ async fn watch(app: &App, probes: impl Fn() -> Vec<Probe>) {
     let mut open = FuturesUnordered::new();
     let mut next_round = Duration::ZERO;
     let mut asked = 0_usize;
+    let mut looked_at = None;
     loop {
         tokio::select! {
             biased;
@@ -146,6 +147,8 @@ async fn watch(app: &App, probes: impl Fn() -> Vec<Probe>) {
             continue;
         };
         let now = plane.now();
+        let previous_look = looked_at.replace(now).unwrap_or(now);
+        let was_paused = lag::is_pause(now.saturating_sub(previous_look));
         let age = lag::age(plane);
         if age + ASKS_AHEAD >= lag::sound_age_max(app) && now >= next_round {
             next_round = now + ROUND_PAUSE_MAX.min(age / ROUNDS_PER_AGE);
@@ -164,8 +167,12 @@ async fn watch(app: &App, probes: impl Fn() -> Vec<Probe>) {
         let lag = Lag {
             excess: lag::excess(app, plane),
             has_fresher_node: fresher_node.is_some(),
+            is_at_fault: was_paused || lag::was_just_replaced(app),
             streams: plane.hub.streams(),
         };
+        if lag.excess.is_none() {
+            plane.hub.end_dismissals();
+        }
         if dismissals.are_due(lag, now) && !Broken::KeepsClients.is(plane.broken) {
             plane.hub.dismiss();
         }

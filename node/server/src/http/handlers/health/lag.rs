@@ -1,31 +1,44 @@
 //! A node or relay that lags sends its clients away (I16). The staleness bound is for outages, and plays no part in that.
 //!
-//! It tells its own fault from an outage of the whole cluster by looking for a [fresher node](super::fresh_nodes).
+//! It tells its own fault from an outage of the whole cluster by looking for a [fresher node](super::fresh_nodes). One that
+//! was paused, or replaced as the leader, knows without that.
 
 use std::time::Duration;
+
+use pennon_fleet::streams::hub::dismissal_interval;
 
 use crate::http::App;
 use crate::plane::DataPlane;
 
 /// A sound node's proof is at most half a second and a round trip old.
 const LAGS_AFTER: Duration = Duration::from_millis(1_500);
+/// The same for a leader that was just replaced. A kill switch may have waited for two elections already.
+const REPLACED_LAGS_AFTER: Duration = Duration::from_millis(750);
+/// How long that lasts. The fault that cost it the leadership may show again only with the next large entry.
+const PROBATION: Duration = Duration::from_secs(10);
 /// A relay hears from its node once a second.
 const RELAY_ALLOWANCE: Duration = Duration::from_secs(1);
 /// A node that finds no fresher one waits this much longer, which is time for an election.
 const ELECTION_ALLOWANCE: Duration = Duration::from_millis(1_500);
 
-/// The time between two dismissals, at first and at most.
-const INTERVAL_MIN: Duration = Duration::from_millis(500);
-const INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// Clients that have nowhere else to go come back. This keeps them to 500 connections a second.
-const INTERVAL_PER_STREAM: Duration = Duration::from_millis(2);
-
 /// With an older proof, this process lags.
 pub(super) fn sound_age_max(app: &App) -> Duration {
     match app.upstream {
         Some(_) => LAGS_AFTER + RELAY_ALLOWANCE,
+        None if was_just_replaced(app) => REPLACED_LAGS_AFTER,
         None => LAGS_AFTER,
     }
+}
+
+/// Whether this node has lately lost the leadership to another.
+pub(super) fn was_just_replaced(app: &App) -> bool {
+    let replaced_at = app.core().and_then(|core| core.raft.replaced_at());
+    replaced_at.is_some_and(|at| at.elapsed() < PROBATION)
+}
+
+/// Whether so long a time between two looks means that this process did not run.
+pub(super) fn is_pause(between_looks: Duration) -> bool {
+    between_looks >= LAGS_AFTER
 }
 
 /// For how long this process has lagged.
@@ -64,6 +77,8 @@ pub(super) struct Lag {
     /// See [`excess`].
     pub(super) excess: Option<Duration>,
     pub(super) has_fresher_node: bool,
+    /// It was just paused, or replaced as the leader.
+    pub(super) is_at_fault: bool,
     pub(super) streams: u64,
 }
 
@@ -75,18 +90,16 @@ impl Dismissals {
             return false;
         };
         // A node that reaches nobody may be the only one that is cut off, so its clients should look too.
-        if !lag.has_fresher_node && excess < ELECTION_ALLOWANCE {
+        if !lag.has_fresher_node && !lag.is_at_fault && excess < ELECTION_ALLOWANCE {
             return false;
         }
         if let Some((at, streams)) = self.last {
             // In an outage they find nothing better, so they are asked less and less often.
-            let doublings = match lag.has_fresher_node {
+            let in_vain = match lag.has_fresher_node {
                 true => 0,
-                false => self.blind.saturating_sub(1).min(16),
+                false => self.blind.saturating_sub(1),
             };
-            let for_streams = INTERVAL_PER_STREAM.mul_f64(streams as f64);
-            let interval = INTERVAL_MIN.max(for_streams) * (1 << doublings);
-            if now < at + interval.min(INTERVAL_MAX) {
+            if now < at + dismissal_interval(streams, in_vain) {
                 return false;
             }
         }
@@ -108,6 +121,7 @@ mod tests {
             let lag = Lag {
                 excess: Some(now),
                 has_fresher_node,
+                is_at_fault: false,
                 streams,
             };
             dismissals.are_due(lag, now)
@@ -118,6 +132,17 @@ mod tests {
     #[test]
     fn clients_are_sent_to_a_fresher_node_at_once_and_again_if_they_return() {
         assert_eq!(times(true, 10, 2), [0, 500, 1_000, 1_500]);
+    }
+
+    #[test]
+    fn a_node_that_knows_its_fault_waits_for_no_fresher_node() {
+        let lag = Lag {
+            excess: Some(Duration::ZERO),
+            has_fresher_node: false,
+            is_at_fault: true,
+            streams: 10,
+        };
+        assert!(Dismissals::default().are_due(lag, Duration::ZERO));
     }
 
     #[test]
