@@ -38,6 +38,9 @@ const STRAGGLER_WAIT: Duration = Duration::from_millis(200);
 /// The time between two questions for the leader's stalls, while it reports none.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long that report may take. A link that is too slow for this also leaves reads unanswered for longer than the patience.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// How long each successor gets to start its election before the next one does.
 const TURN: Duration = Duration::from_secs(1);
 
@@ -204,7 +207,7 @@ impl Failover {
         loop {
             let asked_at = Instant::now();
             let mut pause = REPORT_INTERVAL;
-            if let Some(mut stalls) = self.peers.stalls(leader, asked_at + POLL_PAUSE_MAX).await {
+            if let Some(mut stalls) = self.peers.stalls(leader, asked_at + REPORT_TIMEOUT).await {
                 if self.ignores_kill_switches {
                     stalls.kill_switch_ms = 0;
                 }
@@ -289,6 +292,7 @@ impl Failover {
             }
         }
         judgements.push((status.node, self.judgement(term)));
+        tracing::debug!(?cause, ?judgements, "polled the voters");
         let first_id = match cause {
             // All voters must compute the same order, so this cannot change within an upgrade.
             Cause::Exited => 0,
