@@ -1,8 +1,8 @@
 //! A TCP load balancer in front of the nodes, set up as the manual says. It chooses a node for each connection.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -23,11 +23,13 @@ struct Backend {
     is_ready: AtomicBool,
 }
 
-/// Each handle goes through the ready nodes in turn.
+/// It goes through the ready nodes in turn. All handles share the turn, so a client can be sent straight back.
 pub(crate) struct Balancer {
     backends: Arc<[Backend]>,
     connector: Arc<dyn Connector>,
-    turn: AtomicUsize,
+    turn: Arc<AtomicUsize>,
+    /// The node for this handle's first connection.
+    first: Mutex<Option<usize>>,
 }
 
 impl Balancer {
@@ -46,7 +48,8 @@ impl Balancer {
         Ok(Balancer {
             backends: backends.into(),
             connector,
-            turn: AtomicUsize::new(0),
+            turn: Arc::default(),
+            first: Mutex::default(),
         })
     }
 
@@ -56,8 +59,15 @@ impl Balancer {
         Balancer {
             backends: self.backends.clone(),
             connector: self.connector.clone(),
-            turn: AtomicUsize::new(node),
+            turn: self.turn.clone(),
+            first: Mutex::new(Some(node)),
         }
+    }
+
+    fn next_turn(&self) -> usize {
+        let mut first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = || self.turn.fetch_add(1, Ordering::Relaxed);
+        first.take().unwrap_or_else(shared)
     }
 
     /// Checks each node once a second. It never returns.
@@ -78,9 +88,9 @@ impl Balancer {
 impl Connector for Balancer {
     fn connect<'a>(&'a self, _: &'a Endpoint) -> Connecting<'a> {
         Box::pin(async move {
-            for _ in 0..self.backends.len() {
-                let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-                let backend = &self.backends[turn % self.backends.len()];
+            // One round, and one more turn for a first connection.
+            for _ in 0..=self.backends.len() {
+                let backend = &self.backends[self.next_turn() % self.backends.len()];
                 if !backend.is_ready.load(Ordering::Relaxed) {
                     continue;
                 }

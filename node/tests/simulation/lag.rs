@@ -77,6 +77,39 @@ async fn a_new_client_leaves_a_node_that_has_lagged_for_long_within_two_seconds(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_client_that_the_balancer_sends_back_six_times_has_a_kill_switch_within_five_seconds() {
+    let (cluster, leader, core) = cluster_with_long_bound().await;
+    let cut = (leader + 1) % 3;
+    let (client, balancer) = client_at(&cluster, cut).await;
+    cut_off(&cluster, cut);
+    let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
+    balancer.connections.store(0, Ordering::Relaxed);
+    tokio::spawn(async move {
+        while balancer.connections.load(Ordering::Relaxed) < 6 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        balancer.node.store(leader, Ordering::Relaxed);
+    });
+    let delivered = client.wait_for(version, Duration::from_secs(5)).await;
+    delivered.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_cut_off_refuses_a_receipt_that_it_would_lose() {
+    let (cluster, leader, core) = cluster_with_long_bound().await;
+    let cut = (leader + 1) % 3;
+    cut_off(&cluster, cut);
+    let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
+    for (at, status) in [(cut, 503), (leader, 204)] {
+        let receipt = json!({"client": "shop", "version": version}).to_string();
+        let post = http::Request::post("/v1/environments/production/receipts");
+        let post = post.header("content-type", "application/json");
+        let response = ask(&cluster.network, at, post.body(receipt.into()).unwrap()).await;
+        assert_eq!(response.status(), status);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_lags_refuses_a_client_with_a_later_version_at_once() {
     let (cluster, leader, core) = cluster_with_long_bound().await;
     let cut = (leader + 1) % 3;
@@ -101,6 +134,6 @@ async fn in_an_outage_a_client_reconnects_less_and_less_often() {
         pause(60).await;
         counts.push(balancer.connections.swap(0, Ordering::Relaxed));
     }
-    assert!((5..=15).contains(&counts[0]), "{counts:?}");
+    assert!((5..=20).contains(&counts[0]), "{counts:?}");
     assert!((1..=3).contains(&counts[1]), "{counts:?}");
 }

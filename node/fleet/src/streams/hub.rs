@@ -46,7 +46,6 @@ use self::published::PublishedView;
 pub use self::published::{Reads, Scope, heartbeat_of};
 use self::receipts::{Receipts, Seat, Start};
 use self::visits::Visits;
-pub use self::visits::dismissal_interval;
 use crate::leases::Leases;
 use crate::protocol::clients::ClientKey;
 use crate::roster::{LocalSessions, StreamSession};
@@ -194,8 +193,8 @@ impl Hub {
 
     /// When a stream that opens now is sent away, if this node still lags then.
     fn end_of_visit(&self, client: &ClientKey) -> Option<Duration> {
-        let stay = self.visits().as_mut()?.begin(client, self.streams())?;
-        Some(self.source.clock.monotonic() + stay)
+        let now = self.source.clock.monotonic();
+        self.visits().as_mut()?.begin(client, now)
     }
 
     /// How often [`Self::dismiss`] was called.
@@ -496,11 +495,17 @@ impl Streaming {
                 self.cursor.hurry();
             }
             let now = self.now();
+            let dismissal = *self.open.hub.dismissal.borrow();
             match self.cursor.next(&published, now) {
                 // The client first gets all that this node has, because it may find nothing better.
-                Step::Wait(_) if self.is_dismissed(now) => {
-                    let retry = self.open.hub.dismissal.borrow().retry;
-                    self.say_goodbye(&published, retry);
+                Step::Wait(_) if dismissal.number > self.dismissals_before => {
+                    self.say_goodbye(&published, dismissal.retry);
+                }
+                Step::Wait(_) if self.end_of_visit.is_some_and(|end| end <= now) => {
+                    self.end_of_visit = None;
+                    if self.open.hub.is_dismissing() {
+                        self.say_goodbye(&published, visits::RETRY);
+                    }
                 }
                 Step::Wait(_) if self.queue_proposal(&published, now) => {}
                 Step::Wait(heartbeat) => {
@@ -510,13 +515,6 @@ impl Streaming {
                 step => self.send(&published, step).await?,
             }
         }
-    }
-
-    /// Whether the client is sent away because this node lags.
-    fn is_dismissed(&mut self, now: Duration) -> bool {
-        let hub = &self.open.hub;
-        let has_visit_ended = self.end_of_visit.take_if(|end| *end <= now).is_some();
-        hub.dismissals() > self.dismissals_before || (has_visit_ended && hub.is_dismissing())
     }
 
     fn say_goodbye(&mut self, published: &PublishedView, retry: Duration) {

@@ -39,6 +39,9 @@ const NAMED_MAX: usize = 1_000;
 /// only within a heartbeat, so that they do not all do so at once.
 pub(super) const LOOK_TIME: Duration = Duration::from_millis(500);
 
+/// How long a receipt waits for this node to have its version.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+
 /// Versions told apart in a status at most.
 const VERSIONS_MAX: usize = 20;
 
@@ -135,7 +138,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let (client, version) =
         receipt(&json::parse(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
     let plane = call.plane()?;
-    let view = plane.view();
+    let mut view = plane.view();
     if view.compiled(&environment).is_none() {
         let object = ObjectId::environment_object(environment.shared());
         return Err(Problem::missing(&object));
@@ -144,7 +147,18 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         return Ok(Answer::empty(StatusCode::NO_CONTENT));
     }
     let client = stream::client_key(&call, &client)?;
-    // Nobody has what this node, from which it would have it, does not have.
+    if version > view.version() {
+        // A load balancer may bring it to a node that lags. A client repeats a receipt only if it is refused.
+        let wait = match plane.hub.is_dismissing() {
+            true => Duration::ZERO,
+            false => CATCH_UP_MAX,
+        };
+        view = plane
+            .confirmed(wait)
+            .await
+            .map_err(|why| Problem::read(&why))?;
+    }
+    // Nobody has what the cluster does not have.
     let version = version.min(view.version());
     plane
         .hub

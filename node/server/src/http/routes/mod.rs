@@ -193,7 +193,7 @@ static OTHER_ROUTES: &[Route] = &[
         query: &[],
         min_version: false,
         gives: Gives::Nothing,
-        errors: &[Slug::NotFound],
+        errors: &[Slug::NotFound, Slug::NoQuorum],
         ..derived(
             sdk_post(
                 "/v1/environments/{environment}/receipts",

@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use pennon_fleet::streams::hub::dismissal_interval;
-
 use crate::http::App;
 use crate::plane::DataPlane;
 
@@ -20,6 +18,12 @@ const PROBATION: Duration = Duration::from_secs(10);
 const RELAY_ALLOWANCE: Duration = Duration::from_secs(1);
 /// A node that finds no fresher one waits this much longer, which is time for an election.
 const ELECTION_ALLOWANCE: Duration = Duration::from_millis(1_500);
+
+/// The time between two dismissals, at first and at most.
+const INTERVAL_MIN: Duration = Duration::from_millis(500);
+const INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// Clients that have nowhere else to go come back. This keeps them to 500 connections a second.
+const INTERVAL_PER_STREAM: Duration = Duration::from_millis(2);
 
 /// With an older proof, this process lags.
 pub(super) fn sound_age_max(app: &App) -> Duration {
@@ -95,11 +99,13 @@ impl Dismissals {
         }
         if let Some((at, streams)) = self.last {
             // In an outage they find nothing better, so they are asked less and less often.
-            let in_vain = match lag.has_fresher_node {
+            let doublings = match lag.has_fresher_node {
                 true => 0,
-                false => self.blind.saturating_sub(1),
+                false => self.blind.saturating_sub(1).min(16),
             };
-            if now < at + dismissal_interval(streams, in_vain) {
+            let for_streams = INTERVAL_PER_STREAM.mul_f64(streams as f64);
+            let interval = INTERVAL_MIN.max(for_streams) * (1 << doublings);
+            if now < at + interval.min(INTERVAL_MAX) {
                 return false;
             }
         }
