@@ -115,9 +115,8 @@ pub async fn run(command: EvalCommand, context: CliContext) -> Result<(), Failur
             .await;
         return Ok(());
     };
-    let evaluation = context
-        .question(ops::EvaluateFlag::new(env, flag, &subject).trial())
-        .await?;
+    let evaluate = || ops::EvaluateFlag::new(env, flag, &subject).trial();
+    let (evaluation, _) = context.call_freshest(evaluate).await?;
     check(&context, flag, env, &evaluation, &evaluation.json()).await?;
     if context.terminal.is_table() {
         one(&context, flag, &evaluation)?;

@@ -163,10 +163,11 @@ async fn show_changes(
 /// What a status says that the one before did not.
 fn show_status(context: &CliContext, before: &Status, now: &Status) -> Result<(), Failure> {
     if before.is_connected() && !now.is_connected() {
-        let why = now.last_error.as_ref().map_or_else(
-            || "the node closed the stream".to_owned(),
-            ToString::to_string,
-        );
+        // After a goodbye, the last error is that of an earlier stream.
+        let why = match &now.last_error {
+            Some(error) if now.counters.failures > before.counters.failures => error.to_string(),
+            _ => "the node closed the stream".to_owned(),
+        };
         say(
             context,
             "disconnected",

@@ -12,6 +12,9 @@ use crate::failure::Failure;
 /// The wait for the other URLs. A node itself waits a second for members that do not answer.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How often a lone URL is asked again. It may be a load balancer, which takes its nodes in turn.
+const LONE_TURNS: usize = 3;
+
 impl CliContext {
     /// Warns if an answer came from a node that lags.
     pub(crate) fn warn_of_lag(&self) {
@@ -28,10 +31,14 @@ impl CliContext {
         &self,
         operation: impl Fn() -> O,
     ) -> Result<(Response<O::Response>, CliContext), Failure> {
-        let first = self.call(operation()).await;
+        let first = self.question(operation()).await;
         // A node that is cut off still answers at once, and would show a flag that was just disabled as enabled.
-        if self.admin.has_lagged() && self.urls.len() > 1 {
-            let asked = self.urls.iter().map(async |url| {
+        if self.admin.has_lagged() {
+            let urls = match self.urls.as_slice() {
+                [only] => vec![only; LONE_TURNS],
+                several => Vec::from_iter(several),
+            };
+            let asked = urls.into_iter().map(async |url| {
                 // A URL that fails has no fresher answer. If all fail, the first answer stands.
                 let admin = self.admin_for(url, self.token.as_deref()).ok()?;
                 let admin = admin.with_renewed_token(self.renewed_token.clone());

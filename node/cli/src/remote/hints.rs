@@ -35,8 +35,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 pub async fn why_it_takes_long(context: Option<CliContext>) {
     let Some(context) = context else { return };
     tokio::time::sleep(SILENCE_MAX).await;
-    let admin = context.admin.with_timeout(SILENCE_MAX);
-    if let Ok(cluster) = admin.cluster().await
+    let context = CliContext {
+        admin: context.admin.with_timeout(SILENCE_MAX),
+        ..context
+    };
+    if let Ok((cluster, _)) = context.call_freshest(ops::GetCluster::new).await
         && !cluster.is_healthy()
     {
         context
