@@ -291,6 +291,10 @@ test(
     expect(await cluster.variant('u', { platform: 'iOS' })).toBe('off');
     expect(await cluster.variant('u', { platform: 'web' })).toBe('on');
 
+    await ui.open('');
+    await expect(page.getByText('It is off for some subjects.')).toBeVisible();
+    await ui.inspect('partial-overview');
+    await page.getByRole('link', { name: 'See for whom' }).click();
     await ui.click('Turn on for them');
     await ui.confirm('Turn on');
     await expect(page.locator('.kill-switch')).toHaveCount(0);

@@ -85,6 +85,10 @@ fn flag_headline(status: &FlagStatus) -> String {
     }
     text += &format!(", since version {}", status.config_version);
     if let Some(change) = &status.last_change {
+        // A change of a prerequisite or a segment is not among the flag's own.
+        if change.version != status.config_version {
+            text += &format!("; last edited at version {}", change.version);
+        }
         text += &format!(" by {} at {}", change.updated_by, change.updated_at);
         text.extend(change.reason.iter().map(|why| format!(": {why}")));
     }

@@ -342,6 +342,10 @@ pub(crate) async fn history(
     if has_more {
         context.terminal.note("--limit leaves out older changes");
     }
+    if let (Kind::Policy, Some(environment), Some(_)) = (id.kind(), &place.environment, flag) {
+        let described = describe::rules(context, environment, &place.key).await?;
+        describe::note_partial_kill_switches(context, environment, &described);
+    }
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use pennon_raft_store::command::Kind;
 
 use super::connection::CliContext;
 use crate::failure::Failure;
+use crate::output::terminal::shown;
 
 pub(crate) async fn request(
     context: &CliContext,
@@ -81,6 +82,18 @@ pub(crate) async fn rules(
         .await?
         .pop()
         .unwrap_or_default())
+}
+
+/// Names a flag's kill switches for some subjects, beside a view of its policy, which does not have them.
+pub(crate) fn note_partial_kill_switches(
+    context: &CliContext,
+    environment: &str,
+    flag: &FlagDescription,
+) {
+    for switch in flag.turned_off_for.iter().flatten() {
+        let text = format!("note: in {environment} it is {}", switch.text);
+        context.terminal.note(shown(&text));
+    }
 }
 
 /// The flag of an object that is a policy, for the words of a diff. Without one, the diff names the variants.

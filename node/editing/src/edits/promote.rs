@@ -19,6 +19,7 @@ use super::targeting::{initial_policy, insertion_point};
 use super::{EditError, Edited, invalid, note};
 use crate::lint::Objects;
 use crate::managed::{self, Owners};
+use crate::present::partial_kill_switches;
 use crate::rollouts::{self, Running};
 use crate::stored;
 use crate::warnings::stays_off;
@@ -95,6 +96,13 @@ pub(super) fn copy_policy(
     for owner in &owners.0 {
         let message = format!(
             "{}: the rule of {owner} is not copied; start one in {to} instead",
+            source.key()
+        );
+        edited.notes.push(note(message));
+    }
+    if let Some(audiences) = partial_kill_switches::exceptions(view, source) {
+        let message = format!(
+            "{}: the kill switch {audiences} is not copied",
             source.key()
         );
         edited.notes.push(note(message));

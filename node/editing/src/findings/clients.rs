@@ -210,7 +210,9 @@ fn explained(env: &str, mistake: &Mistake) -> (String, String) {
         ),
         "missing_attribute" => (
             format!("evaluates {flag} without the attribute {attribute}"),
-            "Supply the attribute, or set if_missing in the clause if it is optional.".into(),
+            "Supply the attribute, which rules and kill switches for some subjects need to match. \
+             If it is optional, set if_missing in the clause."
+                .into(),
         ),
         _ => (
             format!("evaluates {flag} with an attribute {attribute} of the wrong type"),

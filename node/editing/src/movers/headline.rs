@@ -54,7 +54,8 @@ pub(super) fn add(entry: &mut FlagMovers, versions: &Versions<'_>, is_new: bool)
         let (initial, verb) = verb.split_at(1);
         sentence += &format!(" {}{verb}s it {rest}.", initial.to_uppercase());
     }
-    if acts.is_empty()
+    let has_ended_one = old.0.keys().any(|id| !new.0.contains_key(id));
+    if (acts.is_empty() || has_ended_one)
         && let Some(audiences) = partial_kill_switches::exceptions(versions.views[1], &object)
     {
         sentence += &format!(" It stays off {audiences}.");

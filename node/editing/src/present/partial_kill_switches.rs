@@ -84,8 +84,12 @@ pub(crate) fn acts(before: &PartialKillSwitches, after: &PartialKillSwitches) ->
         let audience = audience(&switch.when);
         if after.find(&switch.when).is_some() {
             acts.push(format!("keep off where {audience}, for another incident"));
-        } else {
+        } else if after.0.is_empty() {
             acts.push(format!("turn on again where {audience}"));
+        } else {
+            acts.push(format!(
+                "turn on again where {audience}, unless another kill switch applies"
+            ));
         }
     }
     acts.dedup();

@@ -47,6 +47,22 @@ fn it_comes_before_targets_and_every_screen_shows_it() {
         ("kill-switch list -e prod", "partial-kill-switch list"),
         ("status f -e prod", "but off where platform is ios"),
         (
+            "rule list f -e prod",
+            "in prod it is off where platform is ios",
+        ),
+        (
+            "policy history f -e prod",
+            "in prod it is off where platform is ios",
+        ),
+        (
+            "env create copy --from prod --yes",
+            "the kill switch where platform is ios is not copied",
+        ),
+        (
+            "flag compare f --from copy --to prod",
+            "in prod it is off where platform is ios",
+        ),
+        (
             "policy delete f -e prod --dry-run",
             "all callers get the default in their code",
         ),
@@ -249,6 +265,33 @@ fn an_undo_leaves_the_one_of_another_incident() {
         .complains("INC-7")
         .complains("INC-8");
     assert_eq!(site.served(), [true; 3]);
+}
+
+#[test]
+fn its_end_names_another_that_keeps_the_same_subjects_off() {
+    let site = Site::new();
+    site.disable_for(IOS);
+    site.disable_for("platform in ios, android");
+    site.when("flag enable f -e prod --dry-run", IOS)
+        .exits(0)
+        .complains_or_prints(
+            "unless another kill switch applies. It stays off where platform is android or ios.",
+        );
+}
+
+#[test]
+fn the_status_of_a_dependent_does_not_credit_its_last_editor_with_the_disable() {
+    let site = Site::new();
+    let requires = json!([{"flag": "f", "variants": ["on"]}]);
+    site.commit(
+        "environments/prod/policies/g.json",
+        "prerequisites",
+        requires,
+    );
+    site.all(&["apply -f DIR/files --yes"]);
+    let version = site.disable_for(IOS);
+    site.run("status g -e prod")
+        .prints(&format!("since version {version}; last edited at version"));
 }
 
 #[test]

@@ -357,6 +357,10 @@ impl Between {
         let described = describe::request(context, &from, &request).await?.pop();
         let diffs = described.unwrap_or_default().differences;
         if context.terminal.is_table() {
+            for environment in [&from, &to] {
+                let described = describe::rules(context, environment, &flag).await?;
+                describe::note_partial_kill_switches(context, environment, &described);
+            }
             if !diffs.iter().any(|diff| has_changes(&diff.lines)) {
                 return context.terminal.line("no differences");
             }

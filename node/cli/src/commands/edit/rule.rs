@@ -278,6 +278,7 @@ async fn list(context: &CliContext, args: &PolicyArgs) -> Result<(), Failure> {
             "The flag is {state}, so these rules do not apply now."
         )),
     }
+    describe::note_partial_kill_switches(context, &args.scope.env, &flag);
     for activity in &flag.activity {
         let reason = activity
             .reason

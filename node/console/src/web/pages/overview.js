@@ -28,7 +28,7 @@ import {
 import { rolloutView } from '../ui/ramp.js';
 import { review } from '../ui/review.js';
 import { affectsFlags, changeList } from './history.js';
-/** @import { ClientList, KillSwitch } from '../openapi.js' */
+/** @import { ClientList, KillSwitch, PartialKillSwitches } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
 /** @import { Agenda, Entry } from '../ui/agenda.js' */
 /** @import { Concern } from '../ui/findings.js' */
@@ -219,6 +219,30 @@ function followKillSwitches(page, flags, report) {
   update();
 }
 
+/** The recent kill switches for some subjects. @param {Watched<{items: Item<PartialKillSwitches>[]}>} page @param {Map<string, Item>} flags @returns {Concern[]} */
+function partialSwitchConcerns(page, flags) {
+  if (page.error) return [unknownConcern('kill switches for some subjects', page.error)];
+  const concerns = [];
+  for (const { key, value } of page.result?.items ?? []) {
+    // They outlast the deletion of their flag.
+    if (!flags.has(key)) continue;
+    for (const { by, at_ms: at, reason } of Object.values(value)) {
+      if (Number(at) <= Date.now() - RECENT_MS) continue;
+      concerns.push({
+        flag: key,
+        label: 'Turned off',
+        tone: 'no',
+        sentence: 'It is off for some subjects.',
+        by: `By ${actorName(by)}`,
+        at: new Date(Number(at)).toISOString(),
+        reason: quotedReason(reason),
+        action: actionLink('See for whom', page.link('flags', key)),
+      });
+    }
+  }
+  return concerns;
+}
+
 /** A request that is also overdue has one button, and the finding as its note. @param {Concern[]} concerns @returns {Concern[]} */
 const joinedByChange = (concerns) =>
   [...Map.groupBy(concerns, (one) => one.pending ?? one).values()].map(([first, ...others]) =>
@@ -231,11 +255,11 @@ const joinedByChange = (concerns) =>
         },
   );
 
-/** One list from all sources, so that the items of a flag can be joined. @param {Page} page @param {Agenda} agenda @param {Watched<{items: Item<KillSwitch>[]}>} switches @param {Map<string, Item>} flags */
-function attention(page, agenda, switches, flags) {
+/** One list from all sources, so that the items of a flag can be joined. @param {Page} page @param {Agenda} agenda @param {Watched<{items: Item<KillSwitch>[]}>} switches @param {Watched<{items: Item<PartialKillSwitches>[]}>} partial @param {Map<string, Item>} flags */
+function attention(page, agenda, switches, partial, flags) {
   const { element, show } = concernList(page, flags);
   /** In the order of the list. The findings are undefined until they arrive. @type {Record<string, Concern[] | undefined>} */
-  const sources = { pending: [], switches: [], findings: undefined, elsewhere: [] };
+  const sources = { pending: [], switches: [], partial: [], findings: undefined, elsewhere: [] };
   const reportAs = (/** @type {string} */ source) => (/** @type {Concern[]} */ concerns) => {
     sources[source] = concerns;
     const all = joinedByChange(Object.values(sources).flatMap((own) => own ?? []));
@@ -255,6 +279,9 @@ function attention(page, agenda, switches, flags) {
   agenda.page.onChange(reportPending);
   reportPending();
   followKillSwitches(switches, flags, reportAs('switches'));
+  const reportPartial = () => reportAs('partial')(partialSwitchConcerns(partial, flags));
+  partial.onChange(reportPartial);
+  reportPartial();
   followFindings(page, reportAs('findings'));
   if (page.environments.size > 1) followRestartsElsewhere(page, reportAs('elsewhere'));
   return element;
@@ -320,10 +347,11 @@ export async function nextStep(page) {
 /** @param {Page} page */
 export async function overviewPage(page) {
   const { env, signal } = page;
-  const [flags, agenda, switches, changes] = await Promise.all([
+  const [flags, agenda, switches, partial, changes] = await Promise.all([
     page.store.list('flag'),
     watchAgenda(page, {}, { environment: env }),
     watch(page, () => list(path('environments', env, 'kill-switches'), signal)),
+    watch(page, () => list(path('environments', env, 'partial-kill-switches'), signal)),
     changeList(page, { environment: env, limit: CHANGES_MAX }, affectsFlags),
   ]);
   return [
@@ -333,7 +361,7 @@ export async function overviewPage(page) {
     h(
       'div',
       { class: 'columns home-columns' },
-      card('Needs attention', attention(page, agenda, switches, flags)),
+      card('Needs attention', attention(page, agenda, switches, partial, flags)),
       card(
         'Coming next',
         agenda.live((entries) => upcoming(page, entries)),

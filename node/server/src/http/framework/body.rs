@@ -60,8 +60,8 @@ pub(super) async fn read_body<'a>(
     match route.body {
         Some(_) => check_content_type(headers)?,
         None if !matches!(body.trim_ascii(), b"" | b"{}") => {
-            let fault =
-                pennon_evaluator::Fault::new("", "this path does not accept a request body");
+            let message = "this path does not accept a request body; its options, such as a reason, are in the query";
+            let fault = pennon_evaluator::Fault::new("", message);
             return Err(Problem::faults(&[fault]));
         }
         None => {}
