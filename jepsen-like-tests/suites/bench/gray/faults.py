@@ -163,8 +163,12 @@ def pause(scene: Scene) -> None:
     scene.process.send_signal(signal.SIGSTOP)
 
 
-def isolate(scene: Scene) -> None:
+def cut_off(scene: Scene) -> None:
     cut(scene.faulty, scene.others)
+
+
+def isolate(scene: Scene) -> None:
+    cut_off(scene)
     # The node has time to notice that it has no leader.
     time.sleep(3)
 
@@ -243,6 +247,8 @@ class Row:
     is_first_url: bool = False
     voters: int = 3
     has_balancer: bool = False
+    # For each node, behind the balancer.
+    balanced_clients: int = 2
 
 
 # fmt: off
@@ -278,6 +284,7 @@ ROWS = {
     "slow-survivor":   Row("A follower's syncs take two seconds, and the leader is killed", slow_survivor),
     "two-paused":      Row("Of five voters, the leader and a follower are paused", two_paused, voters=5),
     "one-url-cut":     Row("One URL, and a follower without a leader", isolate, "follower", has_balancer=True),
+    "one-url-many":    Row("One URL, 30 clients, and a follower that is cut off just then", cut_off, "follower", has_balancer=True, balanced_clients=10),
     "one-url-link":    Row("One URL, and the leader and one follower lose their link", lost_link, has_balancer=True),
     "one-url-paused":  Row("One URL, and a paused leader", pause, has_balancer=True),
 }

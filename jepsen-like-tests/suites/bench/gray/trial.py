@@ -151,7 +151,8 @@ def measure(trial: Trial, folder: Path) -> Result:
         "a kill switch fails without a fault"
     )
     note("starting the clients")
-    clients = [Client(system, host, targets) for host in hosts * (1 + row.has_balancer)]
+    per_node = row.balanced_clients if row.has_balancer else 1
+    clients = [Client(system, host, targets) for host in hosts * per_node]
     # etcd's clients connect to the endpoints that refused them.
     time.sleep(2)
 
