@@ -120,6 +120,22 @@ async fn a_dead_leader_is_followed_with_syncs_of_two_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_candidate_waits_for_the_vote_of_one_slow_survivor() {
+    // Whether a pre-vote overtakes the vote depends on the time of a sync.
+    for sync_ms in [1_000, 1_300, 1_700, 2_000] {
+        let (mut cluster, leader, _) = Cluster::upgraded().await;
+        let slow = &cluster.disks[(leader + 1) % 3];
+        slow.charge_each_sync();
+        slow.set_sync_time(Duration::from_millis(sync_ms));
+        let fast = cluster.core((leader + 2) % 3).await;
+        let term = fast.status().term;
+        returning::kill(&mut cluster, leader).await;
+        version_of(&fast.submit(flag_on(2), 2 * WITHIN).await.unwrap());
+        assert_eq!(fast.status().term, term + 1, "{sync_ms} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn leadership_moves_to_a_voter_that_is_still_syncing_for_two_seconds() {
     let (cluster, leader) = all_slow().await;
     let (old, new) = (

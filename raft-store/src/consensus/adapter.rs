@@ -175,6 +175,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             return Ok(());
         }
         let began = Instant::now();
+        self.campaigns.on_vote_write_began();
         self.durable(|store, done| store.save_vote(vote, done))
             .await?;
         self.campaigns.on_vote_stored(vote.term, began);

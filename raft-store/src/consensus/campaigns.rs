@@ -35,6 +35,7 @@ pub(crate) struct Campaigns {
     pause: Mutex<Option<Pause>>,
     /// When this node asked each peer for the pre-vote that it still awaits.
     asked: Mutex<BTreeMap<u64, Instant>>,
+    is_storing_vote: AtomicBool,
     /// This node was replaced as the leader, and no peer has called it since.
     awaits_call: AtomicBool,
     /// When it was last replaced as the leader.
@@ -49,14 +50,24 @@ impl Campaigns {
             node,
             pause: Mutex::default(),
             asked: Mutex::default(),
+            is_storing_vote: AtomicBool::new(false),
             awaits_call: AtomicBool::new(false),
             replaced_at: Mutex::default(),
             is_hasty: AtomicBool::new(false),
         }
     }
 
+    pub(crate) fn on_vote_write_began(&self) {
+        self.is_storing_vote.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_storing_vote(&self) -> bool {
+        self.is_storing_vote.load(Ordering::Relaxed)
+    }
+
     /// Notes that a vote, whose write started at `began`, is durable.
     pub(crate) fn on_vote_stored(&self, term: u64, began: Instant) {
+        self.is_storing_vote.store(false, Ordering::Relaxed);
         if cfg!(debug_assertions) && self.is_hasty.load(Ordering::Relaxed) {
             return;
         }

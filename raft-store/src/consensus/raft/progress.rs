@@ -48,6 +48,10 @@ impl Raft {
         {
             return Err("a majority has just replaced this candidate as the leader".into());
         }
+        // It would wait behind that vote and be granted with it, so the candidate would give up the term that it is winning.
+        if self.campaigns.is_storing_vote() {
+            return Err("this node is still storing its vote".into());
+        }
         // A candidate with a longer log refuses this node, so it must not be refused too.
         let is_ahead = request.last_log_id.as_ref().map(log_id) > self.last_log();
         if !is_ahead && self.campaigns.goes_before(candidate) {
