@@ -114,14 +114,20 @@ async fn a_node_that_lags_refuses_a_client_with_a_later_version_at_once() {
     let (cluster, leader, core) = cluster_with_long_bound().await;
     let cut = (leader + 1) % 3;
     cut_off(&cluster, cut);
-    pause(LONG_LAG).await;
     let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
-    let path = format!("/v1/environments/production/stream?since={version}");
-    let stream = http::Request::get(path).header("accept", "text/event-stream");
-    let began = Instant::now();
-    let response = ask(&cluster.network, cut, stream.body(Full::default()).unwrap()).await;
-    assert_eq!(response.status(), 503);
-    assert_eq!(began.elapsed(), Duration::ZERO);
+    pause(2).await;
+    for (path, accept) in [
+        ("stream", "text/event-stream"),
+        ("snapshot", "application/json"),
+    ] {
+        let path = format!("/v1/environments/production/{path}?since={version}");
+        let get = http::Request::get(&path).header("accept", accept);
+        let began = Instant::now();
+        let response = ask(&cluster.network, cut, get.body(Full::default()).unwrap()).await;
+        assert_eq!(response.status(), 503, "{path}");
+        assert_eq!(began.elapsed(), Duration::ZERO, "{path}");
+        assert_eq!(response.headers()["retry-after"], "0", "{path}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

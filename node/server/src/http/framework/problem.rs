@@ -430,6 +430,11 @@ impl Problem {
         self.header(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S))
     }
 
+    pub(crate) fn retry_at_once(mut self) -> Self {
+        self.0.headers.retain(|(name, _)| name != RETRY_AFTER);
+        self.header(RETRY_AFTER, HeaderValue::from(0))
+    }
+
     /// More comes than is taken, of what is no write; worth another try after `wait`.
     pub(crate) fn flooded(why: &str, wait: Duration) -> Self {
         let mut problem = Self::new(Slug::RateLimited, format!("{why}; retry later"));

@@ -42,6 +42,9 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
         Tags::Of(versions) => since.max(versions.iter().max().copied()),
         Tags::Any => since,
     };
+    if let Some(have) = have {
+        stream::reach(&call, have, call.wait()?).await?;
+    }
     let receipts = plane.hub.receipts();
     let mut read = read::environment(&call, Consistency::Bounded, have).await?; // I6
     let reports = Reports::agreed(&call)?;

@@ -31,6 +31,7 @@ use pennon_raft_store::command::ObjectId;
 use tokio::time::Instant;
 
 use super::clients::{self, Reports};
+use super::health::lag;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::parse;
@@ -74,17 +75,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         read::application(plane, application, left()).await?;
     }
     if let Some(since) = since {
-        // A node that lags sends this client away like the others, instead of letting it wait. (I16)
-        let wait = match plane.hub.is_dismissing() {
-            true => Duration::ZERO,
-            false => left(),
-        };
-        let reached = tokio::select! {
-            biased;
-            reached = plane.at_least(since, wait) => reached,
-            () = plane.hub.next_dismissal() => plane.at_least(since, Duration::ZERO).await,
-        };
-        reached.map_err(|why| Problem::read(&why))?; // I6
+        reach(&call, since, left()).await?;
     }
     let fresh_at = plane.fresh_at();
     let decided = Decided::at(plane.view().version(), fresh_at);
@@ -167,6 +158,27 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             HeaderName::from_static("x-accel-buffering"),
             HeaderValue::from_static("no"),
         ))
+}
+
+/// Waits until this node has the version that a client has (I6).
+///
+/// A node that lags does not let the client wait, because that version shows that another node is ahead (I16).
+pub(super) async fn reach(call: &Call, version: Version, within: Duration) -> Result<(), Problem> {
+    let plane = call.plane()?;
+    if lag::excess(&call.app, plane).is_none() || call.param("wait").is_some() {
+        tokio::select! {
+            biased;
+            reached = plane.at_least(version, within) => {
+                return reached.map(drop).map_err(|why| Problem::read(&why));
+            }
+            () = plane.hub.next_dismissal() => {}
+        }
+    }
+    match plane.at_least(version, Duration::ZERO).await {
+        Ok(_) => Ok(()),
+        // Behind a load balancer, the same URL may lead to another node.
+        Err(why) => Err(Problem::read(&why).retry_at_once()),
+    }
 }
 
 /// Whether the client lists an optional encoding.

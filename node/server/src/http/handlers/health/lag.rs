@@ -46,7 +46,7 @@ pub(super) fn is_pause(between_looks: Duration) -> bool {
 }
 
 /// For how long this process has lagged.
-pub(super) fn excess(app: &App, plane: &DataPlane) -> Option<Duration> {
+pub(crate) fn excess(app: &App, plane: &DataPlane) -> Option<Duration> {
     age(plane).checked_sub(sound_age_max(app))
 }
 
