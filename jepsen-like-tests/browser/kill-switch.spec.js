@@ -161,7 +161,8 @@ test('an undo lifts no kill switch that came during its review', async ({ page, 
   // The flag is already off, so this leaves the policy at its version.
   await cluster.call('environments/staging/flags/checkout:disable?reason=INC-9', {});
   await ui.click('Undo');
-  await expect(page.getByRole('alert')).toContainText('INC-9');
+  // The first says that the review was out of date, and the second refuses the new one.
+  await expect(page.getByRole('alert')).toContainText([/^Nothing was saved/, 'INC-9']);
   expect(await recordOf(cluster, 'checkout')).toContain('INC-9');
 });
 
