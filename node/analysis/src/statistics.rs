@@ -15,7 +15,7 @@ use std::cmp::Ordering;
 use pennon_raft_store::values::{MetricDirection, MetricKind};
 
 use pennon_client::api::Estimate;
-use statrs::distribution::{ChiSquared, ContinuousCDF, Normal, StudentsT};
+use statrs::distribution::{ChiSquared, Continuous, ContinuousCDF, Normal, StudentsT};
 
 /// The false positive rate.
 pub const ALPHA: f64 = 0.05;
@@ -158,18 +158,20 @@ impl Difference {
         (self.estimate.is_finite() && self.error.is_normal()).then_some(self)
     }
 
-    /// The two-sided critical value. Bisection is precise and bounded at any number of degrees of freedom.
+    /// The two-sided critical value, by Newton's method. It starts at that of the normal distribution, which is smaller,
+    /// and the tail is convex. So no step overshoots, at any number of degrees of freedom.
     fn critical_t(self) -> f64 {
-        let (mut low, mut high) = (1.9, 13.0);
-        for _ in 0..50 {
-            let middle = f64::midpoint(low, high);
-            if self.distribution.sf(middle) > ALPHA / 2.0 {
-                low = middle;
-            } else {
-                high = middle;
+        const STEPS_MAX: usize = 20;
+        let mut critical = two_sided_errors(ALPHA);
+        for _ in 0..STEPS_MAX {
+            let excess = self.distribution.sf(critical) - ALPHA / 2.0;
+            let step = excess / self.distribution.pdf(critical);
+            critical += step;
+            if step < 1e-7 {
+                break;
             }
         }
-        low
+        critical
     }
 
     /// The intervals and p-values, without a correction for multiple comparisons.
@@ -465,6 +467,20 @@ mod tests {
             sum,
             sum_squares,
             is_proportion: false,
+        }
+    }
+
+    #[test]
+    fn the_critical_value_holds_at_any_degrees_of_freedom() {
+        for (freedom, expected) in [(1.0, 12.706_204_736), (10.0, 2.228_138_852), (1e6, 1.959_966_357)] {
+            let difference = Difference {
+                estimate: 0.0,
+                error: 1.0,
+                distribution: StudentsT::new(0.0, 1.0, freedom).unwrap(),
+                subjects: freedom,
+            };
+            let found = difference.critical_t();
+            assert!((found - expected).abs() < 1e-6, "{freedom}: {found}");
         }
     }
 
