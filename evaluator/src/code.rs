@@ -151,6 +151,7 @@ codes! {
     CountsZeros = "counts-zeros",
     AwaitingOutcomes = "awaiting-outcomes",
     LateOutcomes = "late-outcomes",
+    SliceMismatch = "slice-mismatch",
     StalledOutcomes = "stalled-outcomes",
     EarlyOutcomes = "early-outcomes",
     Exploratory = "exploratory",

@@ -27,6 +27,7 @@ mod interruptions;
 mod kill_switches;
 mod members;
 mod metrics;
+mod new_fields;
 mod next_step;
 mod overlays;
 mod partial_kill_switches;
@@ -37,6 +38,7 @@ mod previews;
 mod projects;
 mod reach;
 mod rebuilt;
+mod retentions;
 mod roles;
 mod rule_shares;
 mod scheduled_removals;
@@ -399,13 +401,14 @@ impl DraftBatch {
             self.resolve(at as u32, asked, &request.origin, &mut decided)?;
         }
         visibility::update(self, request.onto.is_some(), &mut decided);
+        retentions::update(&self.machine, &mut decided);
         previews::update(self, &mut decided);
         tokens::leave_deleted_environments(&self.machine, &mut decided);
         overlays::update(self, request, authority, &mut decided)?;
         partial_kill_switches::sign(self, &request.origin, &mut decided);
         metrics::check(self, &decided)?;
         guards::check(self, &decided, authority, request.onto.is_some())?;
-        phases::update(self, request.onto.is_some(), &mut decided)?;
+        phases::update(self, request, &mut decided)?;
         webhooks::update(self, &mut decided);
         interruptions::update(self, request, authority, &mut decided)?;
         kill_switches::update(self, request, authority, &mut decided)?;
@@ -432,6 +435,7 @@ impl DraftBatch {
         decided.compiled = self.compile(&next, &decided, &limits)?;
         // Nothing is proposed that a member cannot read (I4).
         level::check(level::needed_by(&decided.writes), next.level())?;
+        new_fields::check(&decided, next.level())?;
         next.put_compiled(self.version, &decided.compiled);
         self.check_references(&next, &decided, restores)?;
         if !restores {

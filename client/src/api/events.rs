@@ -26,8 +26,9 @@ api_types! {
         /// The value that the experiment bucketed by, if that is not the subject key.
         unit?: String [length(min = 1, max = 1_024)],
         /// The values of the up to three attributes that the experiment declares for breakdowns, each of at most 64 bytes.
-        /// Of an outcome: up to three attributes that experiments bucket by, which say in which unit it happened.
-        attributes?: std::collections::BTreeMap<String, String>,
+        /// Of an outcome: any attributes. Only the strings, numbers and booleans that a metric's filter or an experiment's
+        /// unit names are stored, as text.
+        attributes?: std::collections::BTreeMap<String, String> as "serde_json::Map<String, serde_json::Value>",
     }
 
     /// A batch of events.

@@ -44,6 +44,30 @@ api_types! {
         stop_early?: bool,
         /// How long the results wait for late events after the end or a stop. Default: two days.
         late_seconds?: u32,
+        /// The name of an outcome. Only the subjects that have one after their exposure count, from that time on.
+        activation?: String,
+        /// For the estimate of the size: the control's mean of the first metric. Default: from stored events.
+        baseline?: f64,
+        /// The standard deviation of a subject's value, which a `baseline` needs unless it is a conversion rate.
+        baseline_deviation?: f64,
+        /// For the same estimate: the new subjects a day that could take part, at a traffic of 100%. Default: from stored events or counts.
+        daily_subjects?: f64,
+    }
+
+    /// What a test needs to find its target effect with a probability of 80%.
+    struct ExperimentSize {
+        /// The estimate and its sources in plain words, or what it lacks.
+        text: String,
+        /// The matured units of all variants. Absent without a baseline.
+        units_needed?: u64,
+        /// The days until their windows have closed. Absent without a baseline or daily subjects.
+        days?: f64,
+        /// Present if the test would end before that.
+        ends_too_soon?: bool,
+        /// The control's mean that it assumes.
+        baseline?: f64,
+        /// The new subjects a day that it assumes, at a traffic of 100%.
+        daily_subjects?: f64,
     }
 
     /// Changes a running experiment. Other settings stay.
@@ -130,12 +154,38 @@ api_types! {
         outcomes?: Vec<OutcomeCounts>,
         /// One per declared attribute.
         breakdowns?: Vec<Breakdown>,
+        /// Present if only activated subjects count. All other fields are then about those.
+        activation?: Activation,
         /// Oldest first.
         earlier_phases?: Vec<PhaseVerdict>,
         /// With `max_age`: the time since the computation of these results began. Absent before the first results.
         age_seconds?: f64,
         /// Present while the node computes newer results. Without `age_seconds`, this response has no data.
         computing?: ResultsProgress,
+    }
+
+    /// Who has activated, and the results among all exposed subjects.
+    struct Activation {
+        /// The name of the outcome that activates a subject.
+        event: String,
+        /// The control first.
+        rates: Vec<ActivationRate>,
+        /// All exposed subjects, each from its first exposure on.
+        variants: Vec<VariantResult>,
+        /// Their comparisons. A variant is better or worse only if its difference here has the same sign.
+        comparisons: Vec<Comparison>,
+    }
+
+    /// The share of a variant's exposed subjects that have activated.
+    struct ActivationRate {
+        /// The variant.
+        variant: String,
+        /// All its subjects.
+        exposed: u64,
+        /// Those with the activation event.
+        activated: u64,
+        /// Null without subjects.
+        rate: Option<f64>,
     }
 
     /// The conclusion of one phase.
@@ -182,8 +232,12 @@ api_types! {
         too_late: u64,
         /// Of subjects that are excluded.
         excluded: u64,
-        /// Of no subject of the phase.
+        /// Of no subject of the phase, or of one that has not activated.
         unmatched: u64,
+        /// With a filter: within a window, but with attributes that it rejects.
+        filtered_out?: u64,
+        /// With a filter: within a window, but without an attribute that it reads.
+        without_attribute?: u64,
         /// The watermark of its outcomes, if they have one. Only the windows that closed by then count.
         complete_until?: String,
     }
@@ -204,6 +258,8 @@ api_types! {
         value: Option<String>,
         /// The control first.
         variants: Vec<VariantResult>,
+        /// Its own test of the sample ratio. With a mismatch, its variants are not compared.
+        srm?: SampleRatio,
         /// Also corrected for the number of groups in all breakdowns.
         comparisons: Vec<Comparison>,
     }
@@ -266,7 +322,7 @@ api_types! {
     struct SampleRatio {
         /// Null without subjects.
         p: Option<f64>,
-        /// Whether p is below 0.001.
+        /// Whether p is below 0.001. For a group of a breakdown, that is divided by the number of groups.
         mismatch: bool,
     }
 
@@ -276,15 +332,15 @@ api_types! {
         metric: String,
         /// The variant.
         variant: String,
-        /// From the sequential absolute difference, corrected for the number of variants.
+        /// From the sequential absolute difference, corrected for the number of variants. Metrics after the first are also corrected for their number.
         outcome: String [extend("enum" = ["better", "worse", "inconclusive", "not_enough_data"])],
-        /// What is lacking, if there is not enough data.
+        /// What is lacking, if there is not enough data or all exposed subjects contradict the activated ones.
         detail?: String,
         /// The difference as a fraction of the control's mean. Null if it is undefined.
         relative: Option<Estimate>,
         /// The difference of the means. Null if its variance is undefined or zero.
         absolute: Option<Estimate>,
-        /// The interval of the difference that decides `outcome`: it excludes zero exactly if that is `better` or `worse`.
+        /// The interval of the difference that decides `outcome`: it excludes zero exactly if that is `better` or `worse`, unless `detail` says why not.
         interval?: [f64; 2],
         /// The same as a fraction of the control's mean.
         relative_interval?: [f64; 2],

@@ -55,6 +55,8 @@ api_types! {
         results: Vec<ExposureResult>,
         /// Only from `checkEvents`: the names of the outcomes without a value that a sum, or a metric with `above`, reads.
         missing_values?: Vec<String>,
+        /// Only for a request without events: the attributes that outcomes keep here. A client need not send any other.
+        outcome_attributes?: Vec<String>,
     }
 
     /// The result for one event.
@@ -119,6 +121,8 @@ api_types! {
         metric?: String,
         /// Its value.
         value?: f64,
+        /// Its attributes. The units of experiments are also taken from the context.
+        attributes?: serde_json::Map<String, serde_json::Value>,
     }
 
     /// The result of a page's report.
@@ -127,6 +131,8 @@ api_types! {
         rejected: Vec<ExposureResult>,
         /// True, with status 202, if a relay has queued the others for `Prefer: respond-async`.
         queued?: bool,
+        /// Unless it was queued: the attributes that outcomes keep here. A client need not send any other.
+        outcome_attributes?: Vec<String>,
     }
 
     /// Total exposures per variant.

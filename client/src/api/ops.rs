@@ -186,6 +186,9 @@ operations! {
     /// Starts an experiment.
     StartExperiment "startExperiment": Write Post "/v1/environments/{environment}/experiments/{experiment}:start"
         new(environment: &str, experiment: &str; start: ExperimentStart) -> Written;
+    /// Estimates the subjects and the days that an experiment would need for its target effect.
+    EstimateExperiment "estimateExperiment": Read Post "/v1/environments/{environment}/experiments/{experiment}:estimate"
+        new(environment: &str, experiment: &str; start: ExperimentStart) -> ExperimentSize;
     /// Changes the traffic or the analysis of an experiment.
     EditExperiment "editExperiment": Write Post "/v1/environments/{environment}/experiments/{experiment}:edit"
         new(environment: &str, experiment: &str; edit: ExperimentEdit) -> Written;
@@ -359,6 +362,19 @@ macro_rules! paged {
 }
 
 paged!(ListObjects: "after", ListFlags: "after", ListStates: "after", EvaluateFlags: "after", ListHistory: "before", ListAudit: "before");
+
+macro_rules! with_import {
+    ($($name:ident),*) => {$(
+        impl $name {
+            /// Marks the events as an import, which gets only the part of the node's rate that live uploads leave.
+            pub fn import(self) -> Self {
+                self.header(HeaderName::from_static("pennon-import"), HeaderValue::from_static("true"))
+            }
+        }
+    )*};
+}
+
+with_import!(PostEvents, CheckEvents);
 
 macro_rules! with_trial {
     ($($name:ident),*) => {$(

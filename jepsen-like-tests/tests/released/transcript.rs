@@ -39,6 +39,10 @@ impl Released {
             if exchange.path.contains("/results") && is_before_0_5 {
                 remove_relative_intervals(&mut exchange.response);
             }
+            if exchange.path.contains("/results") {
+                remove_later_intervals(&mut exchange.response);
+                remove_key_warning(&mut exchange.response);
+            }
             remove_guard_reports(&mut exchange.response);
             remove_credentials(&mut exchange.response);
         }
@@ -179,6 +183,34 @@ fn remove_relative_intervals(results: &mut Value) {
         }
         Value::Array(items) => items.iter_mut().for_each(remove_relative_intervals),
         _ => {}
+    }
+}
+
+/// Releases up to 0.7.0 did not correct the metrics after the first for their number. Their sums and outcomes are still compared.
+fn remove_later_intervals(results: &mut Value) {
+    match results {
+        Value::Object(fields) => {
+            if let Some(Value::Array(comparisons)) = fields.get_mut("comparisons") {
+                let first = comparisons.first().map(|one| one["metric"].clone());
+                let all = comparisons.iter_mut().filter_map(Value::as_object_mut);
+                for later in all.filter(|one| one.get("metric") != first.as_ref()) {
+                    later.remove("interval");
+                    later.remove("relative_interval");
+                }
+            }
+            fields.values_mut().for_each(remove_later_intervals);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_later_intervals),
+        _ => {}
+    }
+}
+
+/// Releases up to 0.7.0 warned of the outcomes of subjects that a test does not enroll.
+fn remove_key_warning(results: &mut Value) {
+    if let Some(fields) = results.as_object_mut()
+        && fields.get("warning_codes") == Some(&serde_json::json!(["unmatched-outcomes"]))
+    {
+        fields.remove("warning_codes");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Keeps an environment's experiment events in memory in a compact form, so that a query reads only what has arrived since
+//! Keeps an environment's events in memory in a compact form, so that a query reads only what has arrived since
 //! the last one. It depends on no metric or phase, and so serves all experiments and guards.
 
 use std::collections::BTreeMap;
@@ -8,13 +8,18 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 use pennon_raft_store::exposures::{Body, Context, Event, Exposures, Select};
+use pennon_raft_store::values::Metric;
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::erased::Erased;
+use crate::filters::{self, FilterResult};
 
 /// An index that is not used for this long is dropped.
 const IDLE_MAX: Duration = Duration::from_secs(600);
+
+/// In place of the experiment, for the exposures of a tracked flag.
+pub(crate) const NO_EXPERIMENT: &str = "";
 
 pub(crate) struct Exposure {
     pub(crate) time_ms: u64,
@@ -64,8 +69,12 @@ impl<T> Numbered<T> {
         number
     }
 
+    pub(crate) fn find(&self, name: &str) -> Option<u32> {
+        self.numbers.get(name).copied()
+    }
+
     fn get(&self, name: &str) -> Option<&T> {
-        self.values.get(*self.numbers.get(name)? as usize)
+        self.values.get(self.find(name)? as usize)
     }
 }
 
@@ -90,7 +99,7 @@ pub struct Index {
     subjects: HashMap<[u32; 3], u32>,
     /// For each subject, the sequence number of an event that has its key.
     pub(crate) origins: Vec<u64>,
-    /// By experiment and flag.
+    /// By flag and experiment.
     exposed: Numbered<Numbered<Exposed>>,
     /// By event name.
     outcomes: Numbered<Vec<Outcome>>,
@@ -99,7 +108,15 @@ pub struct Index {
 
 impl Index {
     pub(crate) fn exposed(&self, experiment: &str, flag: &str) -> Option<&Exposed> {
-        self.exposed.get(experiment)?.get(flag)
+        self.exposed.get(flag)?.get(experiment)
+    }
+
+    /// The exposures of a flag, by the experiment that assigned them.
+    pub(crate) fn exposed_to(&self, flag: &str) -> impl Iterator<Item = (&str, &Exposed)> {
+        self.exposed.get(flag).into_iter().flat_map(|all| {
+            let names = all.numbers.iter();
+            names.map(|(name, number)| (name.as_str(), &all.values[*number as usize]))
+        })
     }
 
     pub fn outcomes(&self, event: &str) -> &[Outcome] {
@@ -109,6 +126,10 @@ impl Index {
     pub(crate) fn attribute(&self, outcome: &Outcome, name: &str) -> Option<&str> {
         let context = &self.outcome_contexts.values[outcome.context as usize];
         context.attributes.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn filter(&self, metric: &Metric, outcome: &Outcome) -> FilterResult {
+        filters::apply(&metric.filter, |name| self.attribute(outcome, name))
     }
 
     fn hash(key: &str) -> [u32; 3] {
@@ -133,17 +154,17 @@ impl Index {
         let is_from_browser = event.is_from_browser();
         match event.body {
             Body::Exposure {
-                experiment: None, ..
-            } => {}
-            Body::Exposure {
                 flag,
                 variant,
                 version,
-                experiment: Some(experiment),
+                experiment,
                 ..
             } => {
                 let subject = self.subject(number, event.subject_key);
-                let exposed = self.exposed.entry(experiment).entry(flag);
+                let exposed = self
+                    .exposed
+                    .entry(flag)
+                    .entry(experiment.unwrap_or(NO_EXPERIMENT));
                 let context = event.encoded_context().unwrap_or_default();
                 exposed.exposures.push(Exposure {
                     time_ms: event.time_ms,

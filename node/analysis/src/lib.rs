@@ -10,13 +10,17 @@
 #[macro_use(build)]
 extern crate pennon_evaluator;
 
+pub mod audience;
 pub mod checks;
+pub mod early;
 pub mod erased;
+pub mod filters;
 pub mod index;
 pub mod local;
 pub mod moments;
 pub mod query;
 pub mod report;
+pub mod size;
 pub mod statistics;
 pub mod sums;
 mod units;

@@ -2,7 +2,9 @@
 //!
 //! It finds each subject's first exposure, and then adds the outcomes around it. So the arrival order does not matter.
 
+mod activation;
 mod arrivals;
+mod subjects;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,11 +16,12 @@ use pennon_raft_store::exposures::{Context, Exposures, Select};
 use pennon_raft_store::values::{Metric, MetricKind, OutcomeSums};
 
 use super::checks;
-use super::index::{Exposed, Exposure, Index, Numbered, Outcome};
+use super::filters::FilterResult;
+use super::index::{Index, Numbered, Outcome};
 use super::moments::{Values, pairs};
-use super::query::{Column, GRACE_MS, JUST_EARLY_MS, Measure, Onset, Query, SKEW_MS};
-use super::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Sum, Summed, UNKNOWN, ValueCounts};
-use super::units::{SharedKeys, Visit};
+use super::query::{Column, GRACE_MS, JUST_EARLY_MS, Measure, Onset, Query, Silences};
+use super::sums::{self, Arrivals, Cell, DAY_MS, SAMPLES_MAX, Sum, Summed, ValueCounts};
+use super::units::SharedKeys;
 
 /// In place of a position.
 const NONE: u32 = u32::MAX;
@@ -27,9 +30,6 @@ const NONE: u32 = u32::MAX;
 pub fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Summed> {
     let phase = Phase::new(index, query);
     let mut summed = phase.summed();
-    if !query.is_for_guard {
-        summed.arrivals = phase.arrivals();
-    }
     let keys = |subjects: Vec<u32>| {
         let mut keys = Vec::new();
         for number in subjects.into_iter().map(|one| index.origins[one as usize]) {
@@ -105,6 +105,11 @@ pub(super) struct Phase<'a> {
     positions: Vec<u32>,
     /// For each subject, the number of its unit, if it has one. Empty if the subjects are the units.
     units: Vec<u32>,
+    unit_numbers: Numbered<()>,
+    /// With means per unit: for each unit's number, the position of its one subject.
+    unit_positions: Vec<u32>,
+    /// For each subject of the index, whether the query excludes its key.
+    is_left_out: Vec<bool>,
     first_ms: Option<u64>,
     onset: Onset,
     outdated_exposures: u64,
@@ -120,179 +125,7 @@ struct Grouping<K> {
     totals: Vec<Cell>,
 }
 
-impl<'a> Phase<'a> {
-    pub(super) fn new(index: &'a Index, query: &'a Query) -> Self {
-        let mut phase = Self {
-            index,
-            query,
-            contexts: &[],
-            subjects: Vec::new(),
-            positions: vec![NONE; index.origins.len()],
-            units: Vec::new(),
-            first_ms: None,
-            onset: Onset::default(),
-            shared_keys: SharedKeys::default(),
-            outdated_exposures: 0,
-        };
-        if let Some(exposed) = index.exposed(&query.experiment, &query.flag) {
-            phase.enroll(exposed);
-        }
-        if query.is_per_unit {
-            phase.merge_units();
-        }
-        if let Some(selection) = &query.selection {
-            phase.retain(|subject| selection.first_ms.contains(&subject.first_ms));
-        }
-        phase.first_ms = phase.subjects.iter().map(|one| one.first_ms).min();
-        phase
-    }
-
-    fn enroll(&mut self, exposed: &'a Exposed) {
-        let query = self.query;
-        self.contexts = &exposed.contexts.values;
-        self.subjects
-            .reserve(exposed.exposures.len().min(self.positions.len()));
-        let variants = Vec::from_iter(exposed.variants.values.iter().map(|name| {
-            let at = query.variants.iter().position(|one| one == name);
-            at.map_or(UNKNOWN, |at| at as i32)
-        }));
-        let exposures = exposed.exposures.iter();
-        let exposures = exposures.filter(|one| !(query.skips_browsers && one.is_from_browser));
-        self.onset = onset(exposures.clone(), query);
-        let reads = query.reads(self.onset.begun_ms());
-        let exposures = exposures.filter(|one| reads.contains(&one.time_ms));
-        let mut is_left_out = vec![false; self.positions.len()];
-        let excluded = query
-            .selection
-            .iter()
-            .flat_map(|selection| &selection.excluded_keys);
-        for subject in excluded.filter_map(|key| self.index.find(key)) {
-            is_left_out[subject as usize] = true;
-        }
-        for exposure in exposures
-            .clone()
-            .filter(|one| one.version < query.versions.start)
-        {
-            is_left_out[exposure.subject as usize] |= query.skips_earlier_subjects;
-            let late = query.started_ms + SKEW_MS..=*query.times.end();
-            self.outdated_exposures += u64::from(late.contains(&exposure.time_ms));
-        }
-        let exposures =
-            exposures.filter(|one| query.has_exposure(one) && !is_left_out[one.subject as usize]);
-        let unit_of = |exposure: &Exposure| {
-            query.design.unit.as_ref()?;
-            exposed.contexts.values[exposure.context as usize]
-                .unit
-                .as_deref()
-        };
-        if query.design.unit.is_some() {
-            let visits = exposures.clone().filter_map(|one| {
-                Some(Visit {
-                    key: one.subject,
-                    time_ms: one.time_ms,
-                    unit: unit_of(one)?,
-                })
-            });
-            let keys = self.positions.len();
-            self.shared_keys = SharedKeys::new(visits.collect(), keys);
-            self.positions
-                .resize(keys + self.shared_keys.subject_count(), NONE);
-        }
-        let mut unit_numbers = Numbered::default();
-        for exposure in exposures {
-            let (time_ms, variant) = (exposure.time_ms, variants[exposure.variant as usize]);
-            let unit = unit_of(exposure);
-            let position =
-                &mut self.positions[self.shared_keys.subject(exposure.subject, time_ms, unit)];
-            if *position == NONE {
-                *position = self.subjects.len() as u32;
-                self.subjects.push(Subject {
-                    first_ms: time_ms,
-                    variant,
-                    context: exposure.context,
-                });
-                self.units.extend(query.design.unit.as_ref().map(|_| NONE));
-            }
-            let subject = &mut self.subjects[*position as usize];
-            if subject.variant != variant {
-                subject.variant = MULTIPLE;
-            }
-            let context = |at: u32| &exposed.contexts.values[at as usize];
-            if (time_ms, exposure.context) != (subject.first_ms, subject.context)
-                && (time_ms, &context(exposure.context).attributes)
-                    < (subject.first_ms, &context(subject.context).attributes)
-            {
-                (subject.first_ms, subject.context) = (time_ms, exposure.context);
-            }
-            if let Some(unit) = unit {
-                self.units[*position as usize] = unit_numbers.number(unit, || ());
-            }
-        }
-    }
-
-    /// Makes the subjects of each unit one subject, whose window begins with the first of theirs.
-    fn merge_units(&mut self) {
-        let mut firsts = HashMap::<u32, usize>::default();
-        let mut merged = Vec::from_iter(0..self.subjects.len());
-        for (at, unit) in self
-            .units
-            .iter()
-            .enumerate()
-            .filter(|(_, unit)| **unit != NONE)
-        {
-            merged[at] = *firsts.entry(*unit).or_insert(at);
-            let (one, all) = (self.subjects[at], &mut self.subjects[merged[at]]);
-            let order = |subject: &Subject| {
-                (
-                    subject.first_ms,
-                    &self.contexts[subject.context as usize].attributes,
-                )
-            };
-            let variant = if one.variant == all.variant {
-                one.variant
-            } else {
-                MULTIPLE
-            };
-            *all = Subject {
-                variant,
-                ..if order(&one) < order(all) { one } else { *all }
-            };
-        }
-        self.renumber(|at| Some(merged[at]));
-    }
-
-    fn retain(&mut self, keeps: impl Fn(&Subject) -> bool) {
-        let kept = Vec::from_iter(self.subjects.iter().map(keeps));
-        self.renumber(|at| kept[at].then_some(at));
-    }
-
-    /// Replaces each subject by itself or by an earlier one that stays, or leaves it out.
-    fn renumber(&mut self, replacement: impl Fn(usize) -> Option<usize>) {
-        let (subjects, units) = (
-            std::mem::take(&mut self.subjects),
-            std::mem::take(&mut self.units),
-        );
-        let mut moved = vec![NONE; subjects.len()];
-        for (at, subject) in subjects.into_iter().enumerate() {
-            match replacement(at) {
-                Some(other) if other != at => moved[at] = moved[other],
-                Some(_) => {
-                    moved[at] = self.subjects.len() as u32;
-                    self.subjects.push(subject);
-                    self.units.extend(units.get(at));
-                }
-                None => {}
-            }
-        }
-        for position in self
-            .positions
-            .iter_mut()
-            .filter(|position| **position != NONE)
-        {
-            *position = moved[*position as usize];
-        }
-    }
-
+impl Phase<'_> {
     /// Puts the subjects with one unit, variant and `label` together, and those units into cells by `key`, which gets their
     /// first exposure, variant and label. Subjects without a label are left out, and one without a unit is its own.
     fn group<K: Copy + Eq + std::hash::Hash>(
@@ -353,20 +186,14 @@ impl<'a> Phase<'a> {
         }
     }
 
-    /// The outcomes that a metric reads, each with its subject's position.
-    fn outcomes(&self, measure: Measure<'_>) -> impl Iterator<Item = (&Outcome, Option<usize>)> {
-        let outcomes = self.index.outcomes(measure.event).iter();
+    /// The outcomes with a name, each with its subject's position.
+    fn outcomes(&self, event: &str) -> impl Iterator<Item = (&Outcome, Option<usize>)> {
+        let outcomes = self.index.outcomes(event).iter();
         let reads = self.query.reads(self.onset.begun_ms());
         outcomes
             .filter(move |one| reads.contains(&one.time_ms))
             .filter(|one| !(self.query.skips_browsers && one.is_from_browser))
-            .map(|one| {
-                let attribute = self.query.design.unit.as_ref();
-                let unit = attribute.and_then(|name| self.index.attribute(one, name));
-                let position =
-                    self.positions[self.shared_keys.subject(one.subject, one.time_ms, unit)];
-                (one, (position != NONE).then_some(position as usize))
-            })
+            .map(|one| (one, self.position_of(one)))
     }
 
     /// Each subject's value, and what became of the outcomes.
@@ -374,7 +201,7 @@ impl<'a> Phase<'a> {
         let (mut values, mut counts) = (vec![0.0; self.subjects.len()], OutcomeSums::default());
         let span = self.onset.span(self.query);
         let mut used = ValueCounts::default();
-        for (outcome, position) in self.outcomes(measure) {
+        for (outcome, position) in self.outcomes(measure.event) {
             let time_ms = outcome.time_ms;
             // A correction takes back an outcome that came before it, so no count falls below 0.
             let count =
@@ -406,13 +233,19 @@ impl<'a> Phase<'a> {
             {
                 count(&mut counts.excluded);
             } else {
-                count(&mut counts.used);
-                count(match outcome.value {
-                    0.0 => &mut used.zeros,
-                    1.0 => &mut used.ones,
-                    _ => &mut used.others,
-                });
-                values[position] += amount(measure.metric, outcome);
+                match self.index.filter(measure.metric, outcome) {
+                    FilterResult::LacksAttribute => count(&mut counts.without_attribute),
+                    FilterResult::Rejected => count(&mut counts.filtered_out),
+                    FilterResult::Passes => {
+                        count(&mut counts.used);
+                        count(match outcome.value {
+                            0.0 => &mut used.zeros,
+                            1.0 => &mut used.ones,
+                            _ => &mut used.others,
+                        });
+                        values[position] += amount(measure.metric, outcome);
+                    }
+                }
             }
         }
         (limited(measure.metric, values), counts, used)
@@ -421,8 +254,10 @@ impl<'a> Phase<'a> {
     /// Each subject's value in CUPED's look-back.
     fn earlier_values(&self, measure: Measure<'_>, lookback: Range<u64>) -> Vec<f64> {
         let mut values = vec![0.0; self.subjects.len()];
-        for (outcome, position) in self.outcomes(measure) {
-            if let Some(position) = position.filter(|_| lookback.contains(&outcome.time_ms)) {
+        for (outcome, position) in self.outcomes(measure.event) {
+            if let Some(position) = position.filter(|_| lookback.contains(&outcome.time_ms))
+                && self.index.filter(measure.metric, outcome) == FilterResult::Passes
+            {
                 values[position] += amount(measure.metric, outcome);
             }
         }
@@ -432,7 +267,7 @@ impl<'a> Phase<'a> {
     /// Some subjects of the index whose outcomes match no subject of the phase.
     fn unmatched(&self, measure: Measure<'_>) -> Vec<u32> {
         let (span, mut found) = (self.onset.span(self.query), Vec::new());
-        for (outcome, position) in self.outcomes(measure) {
+        for (outcome, position) in self.outcomes(measure.event) {
             if position.is_none()
                 && span.contains(&outcome.time_ms)
                 && found.len() < SAMPLES_MAX
@@ -469,6 +304,22 @@ impl<'a> Phase<'a> {
     }
 
     pub(super) fn summed(&self) -> Summed {
+        let mut arrivals = match self.query.ignores_silences {
+            true => Arrivals::default(),
+            false => self.arrivals(),
+        };
+        let mut summed = self.summed_without(&arrivals.silences);
+        if let Some(query) = self.query.without_activation() {
+            let exposed = Phase::new(self.index, &query);
+            summed.set_exposed(exposed.summed_without(&arrivals.silences).sums);
+            // Many outcomes may well come before the activation, but not before the exposure.
+            arrivals.misdated = exposed.arrivals().misdated;
+        }
+        summed.arrivals = arrivals;
+        summed
+    }
+
+    fn summed_without(&self, silences: &Silences) -> Summed {
         let query = self.query;
         let mut days = self.group(
             |_| Some(0),
@@ -498,9 +349,10 @@ impl<'a> Phase<'a> {
                     .each_ref()
                     .map(|one| one.as_ref().map_or(1.0, |one| one[at]))
             };
-            days.add(self, &column, values);
+            let unobserved = column.unobserved(query, silences);
+            days.add(self, &column, &unobserved, values);
             for (_, grouping) in &mut breakdowns {
-                grouping.add(self, &column, values);
+                grouping.add(self, &column, &unobserved, values);
             }
         }
         let mut all = sums::by_day(query, days.keys.into_iter().zip(days.totals).collect());
@@ -534,7 +386,13 @@ impl<'a> Phase<'a> {
 
 impl<K> Grouping<K> {
     /// Appends the numbers of one metric to each cell. `values` gives those of the subject at a position.
-    fn add(&mut self, phase: &Phase<'_>, column: &Column<'_>, values: impl Fn(usize) -> Values) {
+    fn add(
+        &mut self,
+        phase: &Phase<'_>,
+        column: &Column<'_>,
+        unobserved: &[Range<u64>],
+        values: impl Fn(usize) -> Values,
+    ) {
         let matured_ms = column.matured_ms();
         let pairs = Vec::from_iter(pairs(column.width));
         let mut totals = vec![vec![Sum::default(); 2 + pairs.len()]; self.keys.len()];
@@ -547,7 +405,9 @@ impl<K> Grouping<K> {
         let is_clustered = !self.units.is_empty();
         let mut units = vec![None::<Values>; if is_clustered { self.cells.len() } else { 0 }];
         for (at, subject) in phase.subjects.iter().enumerate() {
-            let has_matured = phase.query.unpaused_ms(subject.first_ms) <= matured_ms;
+            let clock_ms = phase.query.unpaused_ms(subject.first_ms);
+            let has_matured =
+                clock_ms <= matured_ms && !unobserved.iter().any(|times| times.contains(&clock_ms));
             let unit = if is_clustered {
                 self.units[at] as usize
             } else {
@@ -590,25 +450,7 @@ impl<K> Grouping<K> {
     }
 }
 
-fn onset<'a>(exposures: impl Iterator<Item = &'a Exposure>, query: &Query) -> Onset {
-    let mut days = BTreeMap::new();
-    let mut phase_ms = None;
-    for exposure in exposures.filter(|one| one.version >= query.first_version && one.time_ms > 0) {
-        let time_ms = exposure.time_ms;
-        let (first_ms, count) = days.entry(time_ms / DAY_MS).or_insert((time_ms, 0));
-        *first_ms = time_ms.min(*first_ms);
-        *count += 1;
-        if phase_ms.is_none_or(|ms| time_ms < ms) && query.has_exposure(exposure) {
-            phase_ms = Some(time_ms);
-        }
-    }
-    Onset {
-        days: days.into_values().collect(),
-        phase_ms,
-    }
-}
-
-fn amount(metric: &Metric, outcome: &Outcome) -> f64 {
+pub(crate) fn amount(metric: &Metric, outcome: &Outcome) -> f64 {
     match metric.kind {
         _ if metric.above.is_some_and(|above| outcome.value <= above) => 0.0,
         MetricKind::Sum => f64::from(outcome.times) * outcome.value,
@@ -616,7 +458,7 @@ fn amount(metric: &Metric, outcome: &Outcome) -> f64 {
     }
 }
 
-fn limited(metric: &Metric, mut values: Vec<f64>) -> Vec<f64> {
+pub(crate) fn limited(metric: &Metric, mut values: Vec<f64>) -> Vec<f64> {
     let least = metric.minimum().unwrap_or(f64::MIN);
     let most = metric.limit().unwrap_or(f64::MAX);
     // Zero is within every limit, and pages that are only read need no memory.

@@ -5,7 +5,6 @@ use std::ops::{Range, RangeInclusive};
 
 use pennon_editing::stored;
 use pennon_editing::time::in_words;
-use pennon_evaluator::document::{Document, Rule};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::exposures::{Counted, Exposures, Loss, LossCause};
 use pennon_raft_store::machine::Machine;
@@ -14,6 +13,7 @@ use pennon_raft_store::values::{
     PhaseSums,
 };
 
+use crate::audience;
 use crate::erased::Erased;
 use crate::index::Exposure;
 use crate::sums::DAY_MS;
@@ -59,11 +59,15 @@ pub struct Query {
     pub design: ExperimentDesign,
     /// Whether the subjects of a unit count as one.
     pub is_per_unit: bool,
+    /// The outcome from which a subject counts. Those without it do not.
+    pub activation: Option<String>,
     pub metrics: Vec<(String, Metric)>,
     pub denominators: BTreeMap<String, Metric>,
     pub cuped_ms: Option<u64>,
     /// A guard cannot wait for windows to close, and needs no account of the outcomes.
     pub is_for_guard: bool,
+    /// Whether subjects count even if their window overlaps a [silence](Silences).
+    pub ignores_silences: bool,
     /// Whether a metric without a window also counts until `windows_end_ms`, and not only until the end of the phase.
     pub outlasts_phase: bool,
     pub skips_browsers: bool,
@@ -74,6 +78,9 @@ pub struct Query {
     /// By event name, the time up to which its outcomes have arrived. The others are complete up to now.
     pub watermarks: BTreeMap<String, u64>,
 }
+
+/// By event name, the times of which no outcome has arrived, although some were to be expected.
+pub type Silences = BTreeMap<String, Vec<Range<u64>>>;
 
 /// The outcomes of a phase that are furthest behind.
 #[derive(Clone, Debug)]
@@ -163,6 +170,8 @@ pub struct Measure<'a> {
     pub until_ms: u64,
     /// A subject that was first exposed after this unpaused time has not matured.
     pub(crate) matured_ms: u64,
+    /// How long after its first exposure a subject matures.
+    wait_ms: u64,
     /// Whether the outcomes of an open window count during a pause.
     pub counts_in_pauses: bool,
 }
@@ -179,6 +188,20 @@ impl Column<'_> {
     pub fn matured_ms(&self) -> u64 {
         let denominator = self.denominator.map_or(NEVER_MS, |one| one.matured_ms);
         self.value.matured_ms.min(denominator)
+    }
+
+    /// The unpaused times of first exposure at which a subject's window overlaps a silence. Such a subject has not
+    /// matured: a variant that only sells sooner would have more of its outcomes in.
+    pub fn unobserved(&self, query: &Query, silences: &Silences) -> Vec<Range<u64>> {
+        let mut times = Vec::new();
+        for measure in [self.value].into_iter().chain(self.denominator) {
+            for silence in silences.get(measure.event).into_iter().flatten() {
+                let first_ms =
+                    (query.unpaused_ms(silence.start) + 1).saturating_sub(measure.wait_ms);
+                times.push(first_ms..query.unpaused_ms(silence.end));
+            }
+        }
+        times
     }
 }
 
@@ -274,16 +297,10 @@ pub fn design(
     at: usize,
 ) -> ExperimentDesign {
     let recorded = &config.phases[at].design;
-    let Some(environment) = object.environment() else {
-        return recorded.clone();
-    };
     if *recorded != ExperimentDesign::default() || at + 1 < config.phases.len() {
         return recorded.clone();
     }
-    let policy = ObjectId::policy(environment.clone(), config.flag.as_str());
-    let mut rules = stored::served_policy(view, &policy).map_or(Vec::new(), |one| one.rules);
-    let removed = config.removed_rules.iter();
-    rules.extend(removed.filter_map(|one| Rule::from_json(&one.rule.clone().into()).ok()));
+    let mut rules = audience::rules(view, object, config);
     rules.retain(|rule| rule.has_experiment(object.key()));
     ExperimentDesign::of(&rules)
 }
@@ -335,10 +352,12 @@ impl Query {
             control: config.control.clone(),
             is_per_unit: config.per_unit && design.unit.is_some(),
             design,
+            activation: config.activation.clone(),
             metrics: Vec::new(),
             denominators: BTreeMap::new(),
             cuped_ms: config.cuped_seconds.map(ms),
             is_for_guard: false,
+            ignores_silences: false,
             outlasts_phase: false,
             skips_browsers: false,
             skips_earlier_subjects: false,
@@ -364,6 +383,7 @@ impl Query {
             windows_end_ms: latest.windows_end_ms,
             pauses: times_of(&view.pauses(object).pauses),
             is_for_guard: true,
+            ignores_silences: true,
             outlasts_phase: true,
             ..Self::new(view, object, config, at, now_ms)
         }
@@ -452,6 +472,7 @@ impl Query {
                 .map_or(-(GRACE_MS as i64), |delay| ms(delay) as i64),
             closes_ms,
             until_ms,
+            wait_ms,
             matured_ms: match wait_ms {
                 0 if complete_ms.is_none() => NEVER_MS,
                 _ => self
@@ -499,6 +520,24 @@ impl Query {
         all.into_values().collect()
     }
 
+    /// The names of the outcomes that it reads, in order.
+    pub fn events(&self) -> Vec<&str> {
+        let mut names = BTreeSet::from_iter(self.measures().iter().map(|one| one.event));
+        names.extend(self.activation.as_deref());
+        Vec::from_iter(names)
+    }
+
+    /// The same for all exposed subjects, if this is for the activated ones.
+    pub fn without_activation(&self) -> Option<Self> {
+        self.activation.as_ref()?;
+        let mut query = Self {
+            activation: None,
+            ..self.clone()
+        };
+        query.design.breakdowns.clear();
+        Some(query)
+    }
+
     /// The earliest watermark that is before the last outcome that can count.
     pub fn awaited(&self) -> Option<Awaited> {
         self.awaited_among(self.measures())
@@ -511,12 +550,20 @@ impl Query {
     }
 
     fn awaited_among<'a>(
-        &self,
+        &'a self,
         measures: impl IntoIterator<Item = Measure<'a>>,
     ) -> Option<Awaited> {
-        let behind = measures.into_iter().filter_map(|one| {
-            let complete_ms = *self.watermarks.get(one.event)?;
-            (complete_ms < self.last_ms_of(one)).then_some((complete_ms, one.event))
+        let mut needs = Vec::from_iter(
+            measures
+                .into_iter()
+                .map(|one| (one.event, self.last_ms_of(one))),
+        );
+        if let Some(event) = &self.activation {
+            needs.push((event, *self.times.end()));
+        }
+        let behind = needs.into_iter().filter_map(|(event, last_ms)| {
+            let complete_ms = *self.watermarks.get(event)?;
+            (complete_ms < last_ms).then_some((complete_ms, event))
         });
         behind.min().map(|(complete_ms, event)| Awaited {
             environment: self.environment.clone(),
@@ -530,6 +577,7 @@ impl Query {
     pub fn so_far(&self) -> Self {
         let mut query = Self {
             is_for_guard: true,
+            ignores_silences: true,
             cuped_ms: None,
             watermarks: BTreeMap::new(),
             ..self.clone()
@@ -604,9 +652,9 @@ impl Query {
         let evicted = store.evicted(&self.environment);
         let until_ms = until_ms.min(evicted.until_ms);
         let follows_exposure = first_ms.is_some_and(|first_ms| until_ms >= first_ms);
-        let measures = self.measures();
+        let events = self.events();
         let belongs = |counted: &Counted| match &*counted.flag {
-            "" => follows_exposure && measures.iter().any(|one| *one.event == *counted.variant),
+            "" => follows_exposure && events.contains(&&*counted.variant),
             flag => flag == self.flag && counted.experiment.as_deref() == Some(&self.experiment),
         };
         // Only a phase that takes history has exposures from before its start.

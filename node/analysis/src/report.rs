@@ -1,9 +1,12 @@
 //! Turns the sums of a phase into results and a verdict. Pure.
 
+mod activation;
 #[cfg(test)]
 mod journey;
 #[cfg(test)]
 mod late_journey;
+#[cfg(test)]
+mod ordinary_journey;
 mod plan;
 #[cfg(test)]
 mod planned_journey;
@@ -12,25 +15,25 @@ mod simulation;
 mod so_far;
 mod table;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod verdict;
 mod warnings;
 
 use jiff::Timestamp;
 use pennon_client::api::{
-    Breakdown, BreakdownGroup, DailyResult, ExperimentResults, OutcomeCounts, SampleRatio,
+    Breakdown, BreakdownGroup, DailyResult, ExperimentResults, OutcomeCounts,
 };
 use pennon_editing::present::results::labelled;
 use pennon_evaluator::document::Flag;
 use pennon_raft_store::values::{
-    BreakdownSums, ExperimentConfig, ExperimentDesign, ExperimentPhase, FindingKind, Pause,
+    BreakdownSums, ExperimentConfig, ExperimentDesign, ExperimentPhase, FindingKind, Metric, Pause,
     PhaseSums,
 };
 
 use self::plan::Planner;
 use self::table::Table;
 use super::query::{self, Awaited};
-use super::statistics::{Look, MISMATCH_P, sample_ratio_p};
+use super::statistics::Look;
 use super::sums::{Summed, is_after_eviction, time};
 
 /// A phase with its sums.
@@ -43,12 +46,35 @@ pub struct Report<'a> {
     pub pauses: &'a [Pause],
     /// Whether the subjects were selected after the fact.
     pub is_exploratory: bool,
+    pub correction: Correction,
+    /// Whether the experiment gets only some of its flag's subjects, so that others have outcomes too.
+    pub has_partial_audience: bool,
     pub now_ms: u64,
+}
+
+/// Which metrics share one false positive rate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Correction {
+    /// The first metric decides, and has a rate of its own.
+    LaterMetrics,
+    /// For metrics that were added after the fact.
+    AllMetrics,
+    /// A guard has its own rule.
+    Nothing,
 }
 
 impl<'a> Report<'a> {
     fn sums(self) -> &'a PhaseSums {
         &self.summed.sums
+    }
+
+    /// The definition of a metric or a denominator.
+    fn definition(self, key: &str) -> Option<&'a Metric> {
+        let sums = self.sums();
+        let column = sums.metrics.iter().position(|one| one == key);
+        column
+            .map(|at| &sums.definitions[at])
+            .or(sums.denominators.get(key))
     }
 
     fn subjects(self) -> u64 {
@@ -89,6 +115,38 @@ impl<'a> Report<'a> {
 
     fn open_ms(self) -> u64 {
         query::open_ms(self.config, self.sums())
+    }
+
+    /// The number of metrics that share the false positive rate of this one.
+    fn family_size(self, column: usize) -> usize {
+        let metrics = self.sums().metrics.len();
+        match self.correction {
+            Correction::LaterMetrics if column > 0 => metrics - 1,
+            Correction::AllMetrics => metrics,
+            Correction::LaterMetrics | Correction::Nothing => 1,
+        }
+    }
+
+    /// An event of this metric whose outcomes have stalled or have a gap, and may still arrive.
+    fn silent_event(self, column: usize) -> Option<&'a str> {
+        let sums = self.sums();
+        let metric = &sums.definitions[column];
+        let denominator = metric.denominator.as_ref();
+        let denominator = denominator.and_then(|key| sums.denominators.get_key_value(key));
+        let metrics = [(&sums.metrics[column], metric)]
+            .into_iter()
+            .chain(denominator);
+        let mut events = metrics.map(|(key, metric)| metric.event(key));
+        events.find(|event| self.summed.arrivals.silences.contains_key(*event))
+    }
+
+    /// The last look is valid only once. So it is not taken at a sample that a late import would change.
+    fn look(self, column: usize) -> Look {
+        if self.is_decided() && self.silent_event(column).is_none() {
+            self.last_look()
+        } else {
+            Look::Sequential
+        }
     }
 
     fn last_look(self) -> Look {
@@ -196,15 +254,8 @@ impl<'a> Report<'a> {
 
     fn totals(self) -> ExperimentResults {
         let (config, sums) = (self.config, self.sums());
-        let all = Table::new(self, sums.cohorts.iter(), 1);
+        let all = Table::new(self, sums.cohorts.iter());
         let variants = all.variants();
-        let shares = Vec::from_iter(
-            variants
-                .iter()
-                .map(|one| (one.units.unwrap_or(one.subjects), one.expected_share)),
-        );
-        // Without their units, the subjects are not independent.
-        let p = sample_ratio_p(&shares).filter(|_| self.flaw().is_none());
         let mut results = build!(ExperimentResults {
             description: config.description.clone(),
             flag: config.flag.clone(),
@@ -213,10 +264,8 @@ impl<'a> Report<'a> {
             phase: self.phase.number,
             incomplete: !sums.incomplete.is_empty(),
             multiple_variants: sums.multiple_variants,
-            srm: build!(SampleRatio {
-                p,
-                mismatch: p.is_some_and(|p| p < MISMATCH_P)
-            }),
+            srm: all.sample_ratio(),
+            activation: activation::results(self, &all),
             comparisons: all.comparisons(),
             variants,
             unit: self.design.unit.clone(),
@@ -248,7 +297,7 @@ impl<'a> Report<'a> {
         let (cohorts, mut len) = (&self.sums().cohorts, 0);
         let days = cohorts.chunk_by(|a, b| a.day == b.day).map(|same| {
             len += same.len();
-            let table = Table::new(self, cohorts[..len].iter(), 1).sequential();
+            let table = Table::new(self, cohorts[..len].iter()).sequential();
             let day = Timestamp::from_second(i64::from(same[0].day) * 86_400).unwrap_or_default();
             build!(DailyResult {
                 date: day.strftime("%F").to_string(),
@@ -261,6 +310,9 @@ impl<'a> Report<'a> {
 
     fn outcomes(self) -> Vec<OutcomeCounts> {
         let all = self.sums().outcomes.iter().map(|(metric, counts)| {
+            let is_filtered = self
+                .definition(metric)
+                .is_some_and(|one| !one.filter.is_empty());
             build!(OutcomeCounts {
                 metric: metric.clone(),
                 used: counts.used,
@@ -268,6 +320,8 @@ impl<'a> Report<'a> {
                 too_late: counts.too_late,
                 excluded: counts.excluded,
                 unmatched: counts.unmatched,
+                filtered_out: is_filtered.then_some(counts.filtered_out),
+                without_attribute: is_filtered.then_some(counts.without_attribute),
                 complete_until: self.summed.complete_ms.get(metric).copied().map(time)
             })
         });
@@ -280,9 +334,10 @@ impl<'a> Report<'a> {
             |a: &BreakdownSums, b: &BreakdownSums| a.attribute == b.attribute && a.value == b.value;
         let groups = all.chunk_by(is_same).count();
         let group = |cells: &[BreakdownSums]| {
-            let table = Table::new(self, cells.iter().map(|one| &one.cohort), groups);
+            let table = Table::of_slice(self, cells.iter().map(|one| &one.cohort), groups);
             build!(BreakdownGroup {
                 value: Some(cells[0].value.clone()).filter(|value| !value.is_empty()),
+                srm: Some(table.sample_ratio()),
                 variants: table.variants(),
                 comparisons: table.comparisons()
             })

@@ -28,7 +28,7 @@ pub const MISMATCH_P: f64 = 0.001;
 /// The default number of subjects that each variant needs for a verdict.
 pub const SUBJECTS_MIN: u64 = 150;
 /// The normal approximation needs this many expected conversions, and non-conversions, in each variant.
-const CONVERSIONS_MIN: f64 = 10.0;
+pub(crate) const CONVERSIONS_MIN: f64 = 10.0;
 /// The total sample size at which sequential intervals are tightest.
 const TUNING: f64 = 5_000.0;
 
@@ -238,6 +238,29 @@ pub(crate) fn fixed_sample(
     (errors / difference).powi(2) * variance * (1.0 / shares[0] + 1.0 / shares[1])
 }
 
+/// The same for a test with an end. If it may also decide early, its last look is stricter.
+pub(crate) fn planned_sample(fixed_sample: f64, may_stop_early: bool) -> f64 {
+    /// This much more data gives the last look the power of an only one.
+    const SAMPLE_FACTOR: f64 = 1.1;
+    match may_stop_early {
+        true => SAMPLE_FACTOR * fixed_sample,
+        false => fixed_sample,
+    }
+}
+
+/// The same for a test without an end. `pair_share` is the share of the two variants that are compared.
+pub(crate) fn sequential_sample(fixed_sample: f64, pair_share: f64, comparisons: usize) -> f64 {
+    let alpha = ALPHA / comparisons as f64;
+    let units_per_error = fixed_sample / (two_sided_errors(alpha) + Z_80).powi(2);
+    // The boundary changes slowly with the size, so a few rounds settle it.
+    let mut units = fixed_sample;
+    for _ in 0..10 {
+        let errors = errors_at(mixture(units * pair_share, TUNING), alpha);
+        units = units_per_error * (errors + Z_80).powi(2);
+    }
+    units
+}
+
 /// The test that decides between a variant and the control.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Test {
@@ -247,6 +270,8 @@ pub(crate) struct Test {
     pub(crate) subjects: f64,
     alpha: f64,
     look: Look,
+    /// A bias that the estimate can have in either direction.
+    bias: f64,
 }
 
 /// Decides whether a variant's mean is above or below the control's; `Equal` means that the data does not tell.
@@ -337,7 +362,17 @@ impl Test {
             subjects: pooled.n(),
             alpha: ALPHA / comparisons as f64,
             look: Look::Sequential,
+            bias: 0.0,
         })
+    }
+
+    /// The same with a possible bias, whose size is itself estimated with this variance.
+    pub(crate) fn allowing_for(self, bias: f64, variance: f64) -> Self {
+        Self {
+            bias: bias.abs(),
+            error: (self.error.powi(2) + variance).sqrt(),
+            ..self
+        }
     }
 
     pub(crate) fn at(self, look: Look) -> Self {
@@ -354,7 +389,7 @@ impl Test {
 
     /// The interval of the difference.
     pub(crate) fn interval(self) -> [f64; 2] {
-        let half = self.errors(self.subjects) * self.error;
+        let half = self.errors(self.subjects) * self.error + self.bias;
         [self.estimate - half, self.estimate + half]
     }
 
@@ -472,7 +507,11 @@ mod tests {
 
     #[test]
     fn the_critical_value_holds_at_any_degrees_of_freedom() {
-        for (freedom, expected) in [(1.0, 12.706_204_736), (10.0, 2.228_138_852), (1e6, 1.959_966_357)] {
+        for (freedom, expected) in [
+            (1.0, 12.706_204_736),
+            (10.0, 2.228_138_852),
+            (1e6, 1.959_966_357),
+        ] {
             let difference = Difference {
                 estimate: 0.0,
                 error: 1.0,

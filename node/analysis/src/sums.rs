@@ -7,7 +7,7 @@ use pennon_raft_store::exposures::{Loss, LossCause};
 use pennon_raft_store::values::{BreakdownSums, CohortSums, OutcomeSums, PhaseSums};
 
 use super::moments::pairs;
-use super::query::{Awaited, Query};
+use super::query::{Awaited, Query, Silences};
 
 pub const DAY_MS: u64 = 86_400_000;
 /// Earlier days are merged into the first of these.
@@ -15,7 +15,7 @@ const DAYS_MAX: u32 = 366;
 /// The values of an attribute that a breakdown shows.
 const GROUPS_MAX: usize = 20;
 /// The number of subject keys that a warning shows.
-pub const SAMPLES_MAX: usize = 3;
+pub(crate) const SAMPLES_MAX: usize = 3;
 /// In place of a variant's index.
 pub(crate) const UNKNOWN: i32 = -1;
 pub const MULTIPLE: i32 = -2;
@@ -46,16 +46,40 @@ pub struct Summed {
     pub so_far: Option<PhaseSums>,
 }
 
-/// Warnings about the times of the outcomes that a node holds.
+/// What the times of the outcomes that a node holds show.
 #[derive(Clone, Debug, Default)]
 pub struct Arrivals {
+    pub silences: Silences,
+    /// The warnings about those.
     pub stalled: Vec<String>,
     pub misdated: Vec<String>,
 }
 
 impl Summed {
+    /// Takes what only a node's own events show.
+    #[must_use]
+    pub fn with_findings_of(self, local: Self) -> Self {
+        Self {
+            arrivals: local.arrivals,
+            exposed_keys: local.exposed_keys,
+            unmatched_keys: local.unmatched_keys,
+            ..self
+        }
+    }
+
+    /// Adds the sums of [all exposed subjects](Query::without_activation) to those of the activated ones.
+    pub fn set_exposed(&mut self, exposed: PhaseSums) {
+        self.sums.first_ms = exposed.first_ms;
+        self.sums.exposed = exposed.cohorts;
+        // An outcome shortly before the activation is ordinary, and no sign of a slow clock.
+        for counts in self.sums.outcomes.values_mut() {
+            counts.just_early = 0;
+        }
+    }
+
     pub(crate) fn has_open_windows(&self) -> bool {
-        self.sums.cohorts.iter().any(|cohort| {
+        let mut cohorts = self.sums.cohorts.iter().chain(&self.sums.exposed);
+        cohorts.any(|cohort| {
             let units = cohort.units.unwrap_or(cohort.subjects) as f64;
             cohort.moments.iter().any(|row| row[0] < units)
         })
@@ -84,6 +108,12 @@ pub fn is_after_eviction(sums: &PhaseSums) -> bool {
         .any(|why| why.starts_with(EVICTED) || why == EVICTED_UNSENT || why.ends_with(EVICTED_ROWS))
 }
 
+/// All subjects of some sums, including the excluded ones.
+pub fn subjects(sums: &PhaseSums) -> u64 {
+    let served: u64 = sums.cohorts.iter().map(|one| one.subjects).sum();
+    served + sums.multiple_variants + sums.unknown_variant
+}
+
 /// How many outcomes have which value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ValueCounts {
@@ -102,7 +132,7 @@ impl From<PhaseSums> for Summed {
 }
 
 pub(crate) fn has_many_unmatched(outcomes: &OutcomeSums) -> bool {
-    outcomes.unmatched >= 10 && 4 * outcomes.unmatched > outcomes.used
+    outcomes.unmatched >= 10 && 4 * outcomes.unmatched > outcomes.in_window()
 }
 
 /// A sum with Neumaier's compensation, so that its rounding does not depend on the order of the subjects.

@@ -28,6 +28,7 @@ pub mod live;
 pub mod managed;
 pub mod manifest;
 pub mod movers;
+pub mod omitted;
 pub mod openfeature;
 pub mod placeholder;
 pub mod present;

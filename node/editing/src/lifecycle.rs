@@ -77,6 +77,11 @@ impl<'a> Edit<'a> {
             .collect()
     }
 
+    /// All rules of the policy, as edited so far.
+    pub fn rules(&self) -> &[Rule] {
+        &self.policy.rules
+    }
+
     /// What the analysis must know about the experiment's rules.
     pub fn design(&self) -> ExperimentDesign {
         let rules = self

@@ -90,6 +90,8 @@ const ERASURE: &str = "/v1/erasures/0123456789abcdef";
 
 pub(crate) async fn exercise(api: &Api) {
     define(api).await;
+    let plan = json!({"flag": "f", "control": "off", "metrics": ["buy"], "target_effect": 0.1});
+    api.post(&format!("{TRIAL}:estimate"), plan).await.ok();
     begin(api, "trial", json!({})).await.ok();
     send(api, &[saw("s", "on", 0), did("s", "buy", 1.0, 1)]).await;
     for path in [

@@ -67,7 +67,7 @@ async fn a_read_records_its_exposures_once_and_at_its_time() {
     for _ in 0..2 {
         assert_eq!(
             report(&browser, events.clone(), json!([])).await,
-            json!({"rejected": []})
+            json!({"rejected": [], "outcome_attributes": []})
         );
     }
     let stored = admin.get(&format!("{PROD}/events")).await.json;
@@ -97,7 +97,7 @@ async fn an_event_needs_no_age() {
     let (_, browser) = holders(&api).await;
     let events = json!([{"id": "p", "metric": "purchase"}]);
     let result = report(&browser, events, json!([])).await;
-    assert_eq!(result, json!({"rejected": []}));
+    assert_eq!(result["rejected"], json!([]));
     node.shutdown().await;
 }
 
@@ -128,7 +128,7 @@ async fn an_earlier_read_counts_for_a_new_key_only_in_a_unit_that_saw_the_experi
         let body =
             json!({"context": {"targetingKey": "u", "device": "d"}, "earlier_reads": [earlier]});
         let result = browser.post(&format!("{PROD}/page-reports"), body).await;
-        assert_eq!(result.ok().json, json!({"rejected": []}));
+        assert_eq!(result.ok().json["rejected"], json!([]));
         let stored = admin.get(&format!("{PROD}/events")).await.json;
         let mut experiments = Vec::new();
         for event in stored["items"].as_array().unwrap() {
@@ -208,7 +208,7 @@ async fn an_earlier_read_can_keep_its_id_and_a_fault_names_its_field() {
     let mut body = json!({"context": context("u"), "earlier_reads": [earlier]});
     assert_eq!(
         browser.post(&path, body.clone()).await.json,
-        json!({"rejected": []})
+        json!({"rejected": [], "outcome_attributes": ["device"]})
     );
     body["earlier_reads"][0]["version"] = "21".into();
     assert_eq!(

@@ -225,8 +225,6 @@ async fn a_browser_token_steers_only_a_guard_that_allows_it() {
             );
         }
         // The mark is no part of the id, so a server's copy is a duplicate.
-        let first = admin.get(&format!("{PROD}/events?limit=1")).await.ok().json["items"][0].take();
-        assert_eq!(first["id"], "s5");
         let copy = json!({"events": [{"id": "s5", "subject_key": "s5", "metric": "m"}]});
         assert_eq!(
             admin.post(&format!("{PROD}/events"), copy).await.json["duplicate"],

@@ -1,6 +1,8 @@
 //! What counts toward a verdict, as experiments and metrics change.
 
+mod defaults;
 mod missing_data;
+mod selections;
 
 use std::time::Duration;
 
@@ -115,12 +117,13 @@ async fn a_reused_id_is_rejected_and_a_copy_is_a_duplicate() {
         exposure.clone(),
         outcome("1", "b", "spend", 7.0),
         outcome("1", "a", "spend", 8.0),
+        // An exposure is known by its contents, and a second variant must reach the analysis.
         exposures(0..1, json!({"variant": "on"})).remove(0),
     ];
     let taken = api.post(EVENTS, json!({"events": events})).await.ok().json;
     assert_eq!(
         column(&taken["results"], "outcome"),
-        json!(["duplicate", "duplicate", "rejected", "rejected", "rejected"])
+        json!(["duplicate", "duplicate", "rejected", "rejected", "accepted"])
     );
     node.shutdown().await;
 }

@@ -14,6 +14,7 @@ mod canaries;
 mod clocks;
 mod counts;
 mod distant;
+mod early_results;
 mod ended;
 mod event_budgets;
 mod event_loss;

@@ -27,7 +27,7 @@ impl Twins {
         let (cluster, leader, core) = Cluster::upgraded().await;
         let mut changes = Vec::from(ENVIRONMENTS.map(|key| change("environment", key, json!({}))));
         changes.extend(EXPERIMENTS.map(|(key, _)| change("flag", key, FLAG.parse().unwrap())));
-        changes.push(change("retention", "first", json!({"repeats": false})));
+        changes.push(change("retention", "all", json!({"repeats": true})));
         changes.push(change(
             "metric",
             "spend",
@@ -203,7 +203,6 @@ async fn a_guard_stores_a_subject_once_per_step_and_day() {
     let changes = json!([
         change("flag", "tax", FLAG.parse().unwrap()),
         change("metric", "signup", json!({"kind": "conversion"})),
-        change("retention", "production", json!({"repeats": false})),
     ]);
     cluster.post(leader, "/v1/changes", changes).await;
     let ramp = json!({"steps": [1, 50, 100], "every_seconds": 3_600, "metric": "signup"});

@@ -5,6 +5,7 @@ mod applied_file;
 mod autopilot;
 mod canary;
 mod erasure;
+mod event_filter;
 mod experiment;
 mod guard;
 mod kill_switch;
@@ -27,8 +28,8 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
 pub use self::{
-    alert::*, applied_file::*, autopilot::*, canary::*, erasure::*, experiment::*, guard::*,
-    kill_switch::*, metric::*, overlay::*, partial_kill_switch::*, pause::*, pending::*,
+    alert::*, applied_file::*, autopilot::*, canary::*, erasure::*, event_filter::*, experiment::*,
+    guard::*, kill_switch::*, metric::*, overlay::*, partial_kill_switch::*, pause::*, pending::*,
     pending_write::*, predecessor::*, query_range::unreadable_range, ramp::*, retention::*,
     sums::*, watermark::*, webhook::*,
 };

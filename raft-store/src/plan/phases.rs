@@ -10,12 +10,12 @@ use pennon_evaluator::document::{Document, Flag, Policy, Rollout, Rule};
 use pennon_evaluator::{EnvironmentKey, Fault, StateKey, StateKind};
 use serde_json::json;
 
-use super::{Decided, DraftBatch};
+use super::{Decided, DraftBatch, Request};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
 use crate::model::values::{
-    ExperimentConfig, ExperimentDesign, ExperimentPhase, LATE_SECONDS, PHASES_MAX, Ramp,
-    StoredValue, require, shares,
+    ExperimentConfig, ExperimentDesign, ExperimentPhase, LATE_SECONDS, PHASES_MAX, PendingChange,
+    Ramp, StoredValue, require, shares,
 };
 
 /// Validates the written experiments, and adds or amends the writes of those whose phases change.
@@ -23,9 +23,11 @@ use crate::model::values::{
 /// A restore brings the phases of the backup, except those of a rollout's guards.
 pub(super) fn update(
     draft: &DraftBatch,
-    restores: bool,
+    request: &Request,
     decided: &mut Decided,
 ) -> Result<(), Refusal> {
+    let restores = request.onto.is_some();
+    let is_finalizer = &*request.origin.actor == PendingChange::SCHEDULER && !decided.is_action;
     let stored = |object: &ObjectId| match object.kind() {
         Kind::Policy => draft.machine.served_policy(object),
         _ => Some(draft.machine.object(object)?.value.clone()),
@@ -52,6 +54,9 @@ pub(super) fn update(
         let mut config = given.clone();
         if let Some(previous) = &previous {
             inherit(&mut config, previous).map_err(|fault| invalid(vec![fault]))?;
+            if is_finalizer {
+                take_results(&mut config, &given);
+            }
         }
         let flag = ObjectId::flag(given.flag.as_str());
         let serves_the_same = serves_the_same(&config, stored(&flag), after(&flag));
@@ -162,6 +167,7 @@ fn inherit(config: &mut ExperimentConfig, previous: &ExperimentConfig) -> Result
     for (phase, given) in config.phases.iter_mut().zip(given) {
         if phase.final_sums().is_none() && phase.number == given.number && given.sums.is_some() {
             phase.sums = given.sums;
+            phase.early_sums.take_if(|_| given.early_sums.is_none());
         }
     }
     config.stopped_version = previous.stopped_version;
@@ -171,11 +177,29 @@ fn inherit(config: &mut ExperimentConfig, previous: &ExperimentConfig) -> Result
         config.removed_rules.clone_from(&previous.removed_rules);
     }
     inherit_plan(config, previous)?;
+    config.activation = config.activation.take().or(previous.activation.clone());
+    require(
+        config.activation == previous.activation,
+        "/activation",
+        "can be set only at the start, because a choice that depends on the results gives false winners; start another experiment",
+    )?;
     require(
         config.flag == previous.flag,
         "/flag",
         "cannot change; start another experiment",
     )
+}
+
+/// The leader's own write is conditional on the version that it read. So it can also take back sums and ends that a
+/// wrong clock has stored early.
+fn take_results(config: &mut ExperimentConfig, given: &ExperimentConfig) {
+    config.auto_ends_ms.clone_from(&given.auto_ends_ms);
+    for (phase, given) in config.phases.iter_mut().zip(&given.phases) {
+        if given.early_sums.is_some() {
+            phase.sums.clone_from(&given.sums);
+            phase.early_sums.clone_from(&given.early_sums);
+        }
+    }
 }
 
 /// Keeps how a test ends. A write can only add an automatic end.

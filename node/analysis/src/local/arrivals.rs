@@ -2,13 +2,14 @@
 //!
 //! It reads only first exposures, so it finds the same in an environment that keeps no repeats.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use pennon_editing::time::in_words;
 
 use super::Phase;
-use crate::query::{GRACE_MS, Measure};
+use crate::query::{GRACE_MS, Measure, NEVER_MS};
 use crate::sums::{Arrivals, DAY_MS};
 
 /// A shorter silence is not reported.
@@ -20,24 +21,41 @@ const EXPECTED_MIN: f64 = 10.0;
 const EARLY_MIN: i64 = 20;
 
 impl Phase<'_> {
-    pub(crate) fn arrivals(&self) -> Arrivals {
+    pub(super) fn arrivals(&self) -> Arrivals {
         let mut measures = self.query.measures();
-        measures.sort_by_key(|measure| measure.event);
+        // Of the metrics that read one event, the longest window has the most evidence.
+        measures.sort_by_key(|measure| (measure.event, Reverse(measure.closes_ms)));
         measures.dedup_by_key(|measure| measure.event);
-        Arrivals {
-            stalled: measures
-                .iter()
-                .flat_map(|one| [self.stalled(*one), self.gap(*one)])
-                .flatten()
-                .collect(),
-            misdated: measures
-                .iter()
-                .filter_map(|one| self.misdated(*one))
-                .collect(),
+        let mut arrivals = Arrivals::default();
+        for measure in measures {
+            let event = measure.event;
+            let mut silences = self.gaps(measure);
+            for gap in &silences {
+                arrivals.stalled.push(format!(
+                    "there is no outcome of {event} from {} to {}, although some were to be expected; \
+                     subjects whose window overlaps that time do not count, so import the missing ones",
+                    in_words(gap.start),
+                    in_words(gap.end)
+                ));
+            }
+            if let Some(last_ms) = self.stalled_since(measure) {
+                silences.push(last_ms..NEVER_MS);
+                arrivals.stalled.push(format!(
+                    "the last outcome of {event} is from {}, although more were to be expected; \
+                     only subjects whose window closed by then count, so check the service or job that sends them",
+                    in_words(last_ms)
+                ));
+            }
+            if !silences.is_empty() {
+                arrivals.silences.insert(event.into(), silences);
+            }
+            arrivals.misdated.extend(self.misdated(measure));
         }
+        arrivals
     }
 
-    fn stalled(&self, measure: Measure<'_>) -> Option<String> {
+    /// The time of the last outcome, if more were to be expected and no watermark says how far they are complete.
+    fn stalled_since(&self, measure: Measure<'_>) -> Option<u64> {
         let event = measure.event;
         if self.query.watermarks.contains_key(event) {
             return None;
@@ -51,17 +69,12 @@ impl Phase<'_> {
         if self.query.now_ms < last_ms + SILENCE_MIN_MS || last_ms >= measure.until_ms {
             return None;
         }
-        (self.expected_in(last_ms..self.query.now_ms, measure) >= EXPECTED_MIN).then(|| {
-            format!(
-                "the last outcome of {event} is from {}, although more were to be expected; \
-                 if a job imports them, check it, and give it --complete-until",
-                in_words(last_ms)
-            )
-        })
+        let expected = self.expected_in(last_ms..self.query.now_ms, measure);
+        (expected >= EXPECTED_MIN).then_some(last_ms)
     }
 
     /// Finds days without an outcome before a later one, or before the watermark, which an empty import advances too.
-    fn gap(&self, measure: Measure<'_>) -> Option<String> {
+    fn gaps(&self, measure: Measure<'_>) -> Vec<Range<u64>> {
         let event = measure.event;
         let mut days = BTreeMap::new();
         let outcomes = self.index.outcomes(event).iter();
@@ -72,28 +85,23 @@ impl Phase<'_> {
             *last_ms = time_ms.max(*last_ms);
         }
         let neighbors = days.values().zip(days.values().skip(1));
-        let mut silences = neighbors.map(|((_, last_ms), (next_ms, _))| *last_ms..*next_ms);
+        let silences = neighbors.map(|((_, last_ms), (next_ms, _))| *last_ms..*next_ms);
         // Outcomes may well stop while the flag is off.
         let unpaused = |time_ms| self.query.unpaused_ms(time_ms);
-        let gap = silences.find(|silence| {
+        let gaps = silences.filter(|silence| {
             unpaused(silence.end) > unpaused(silence.start) + WEEKEND_MS
                 && Some(silence.start) >= self.first_ms
                 && silence.start < measure.until_ms
                 && self.expected_in(silence.clone(), measure) >= EXPECTED_MIN
-        })?;
-        Some(format!(
-            "there is no outcome of {event} from {} to {}, although some were to be expected; \
-             a gap can favor either variant, so import the missing ones",
-            in_words(gap.start),
-            in_words(gap.end)
-        ))
+        });
+        gaps.collect()
     }
 
     /// How many subjects should have had their first outcome in a silence, if they take as long as those before it did.
     fn expected_in(&self, silence: Range<u64>, measure: Measure<'_>) -> f64 {
         let last_ms = silence.start;
         let mut delays = vec![u64::MAX; self.subjects.len()];
-        for (outcome, position) in self.outcomes(measure) {
+        for (outcome, position) in self.outcomes(measure.event) {
             if let Some(at) = position.filter(|_| outcome.time_ms <= last_ms)
                 && let Some(ms) = outcome.time_ms.checked_sub(self.subjects[at].first_ms)
             {
@@ -129,7 +137,7 @@ impl Phase<'_> {
         let since_ms = if is_young { *span.start() } else { 0 };
         // A variant that converts sooner loses more of its outcomes, so each is counted apart.
         let mut counts = vec![[0; 2]; self.query.variants.len()];
-        for (outcome, position) in self.outcomes(measure) {
+        for (outcome, position) in self.outcomes(measure.event) {
             let Some(at) = position.filter(|_| outcome.time_ms >= since_ms) else {
                 continue;
             };

@@ -317,6 +317,8 @@ impl Run {
             summed: &Phase::new(&self.events, &query).summed(),
             pauses: &query::pauses(&self.machine, &experiment(), &config, phase),
             is_exploratory: false,
+            correction: super::Correction::LaterMetrics,
+            has_partial_audience: false,
             now_ms,
         };
         report.totals()

@@ -6,7 +6,6 @@ use serde_json::json;
 
 use super::tests::{START_MS, Trial};
 use super::*;
-use crate::local::Phase;
 use crate::sums::DAY_MS;
 
 const HOUR_MS: u64 = DAY_MS / 24;
@@ -17,18 +16,6 @@ fn trial(window_days: u64) -> Trial {
     trial.phase.number = 1;
     trial.phase.started_ms = START_MS;
     trial
-}
-
-fn look(trial: &mut Trial, after_ms: u64) -> ExperimentResults {
-    trial.query.now_ms = START_MS + after_ms;
-    trial.query.times = 1..=trial.query.now_ms.min(trial.query.windows_end_ms);
-    let phase = Phase::new(&trial.index, &trial.query);
-    trial
-        .report(&Summed {
-            arrivals: phase.arrivals(),
-            ..phase.summed()
-        })
-        .totals()
 }
 
 /// Both variants convert at 25%, and `on` within the hour. A nightly job imports the orders, and stalls in every other run.
@@ -66,7 +53,7 @@ fn imported_nightly(seed: u64, has_watermark: bool) -> Vec<ExperimentResults> {
                 .watermarks
                 .extend(has_watermark.then(|| ("buy".into(), START_MS + day * DAY_MS)));
         }
-        looks.extend([9, 23].map(|hour| look(&mut trial, day * DAY_MS + hour * HOUR_MS)));
+        looks.extend([9, 23].map(|hour| trial.look(day * DAY_MS + hour * HOUR_MS)));
     }
     assert_eq!(looks.last().unwrap().fixed_interval, Some(true));
     looks
@@ -113,7 +100,7 @@ fn has_alert(seed: u64, rates: [f64; 2], days: u64) -> bool {
         for (subject, ms) in orders.extract_if(.., |(_, ms)| *ms < until_ms) {
             trial.track(subject, ms as i64, "buy", 1.0);
         }
-        let results = look(&mut trial, until_ms);
+        let results = trial.look(until_ms);
         assert_eq!(results.warnings, [""; 0]);
         results.verdict.text.starts_with("Warning")
     })
@@ -121,9 +108,9 @@ fn has_alert(seed: u64, rates: [f64; 2], days: u64) -> bool {
 
 #[test]
 #[ignore = "slow"]
-fn a_watermark_prevents_the_false_winners_of_a_stalled_import() {
+fn a_stalled_import_gives_no_false_winners_with_or_without_a_watermark() {
     let [with, without] = [true, false].map(|has_watermark| false_winners(30, has_watermark));
-    assert!(with <= 0.1 && without > 0.1, "{with} {without}");
+    assert!(with <= 0.1 && without <= 0.1, "{with} {without}");
 }
 
 #[test]
@@ -151,7 +138,7 @@ fn a_stall_after_the_last_enrollment_is_reported_but_a_natural_end_is_not() {
             }
         }
         assert_eq!(
-            warns(&look(&mut trial, 30 * DAY_MS), "stalled-outcomes"),
+            warns(&trial.look(30 * DAY_MS), "stalled-outcomes"),
             is_reported
         );
     }
@@ -178,9 +165,29 @@ fn a_long_past_gap_is_reported_with_and_without_a_watermark() {
         }
         let watermark = has_watermark.then(|| ("buy".into(), START_MS + 15 * DAY_MS));
         trial.query.watermarks.extend(watermark);
-        let results = look(&mut trial, 15 * DAY_MS);
+        let results = trial.look(15 * DAY_MS);
         let warns = warns(&results, "stalled-outcomes");
         assert_eq!(warns, is_reported, "{gap_days:?} {has_watermark}");
+    }
+}
+
+#[test]
+fn subjects_whose_window_overlaps_a_gap_do_not_count() {
+    let mut trial = trial(5);
+    for subject in 0..12_000 {
+        let first_ms = subject as u64 * 20 * DAY_MS / 12_000;
+        let time_ms = first_ms + [4 * DAY_MS, 2 * HOUR_MS][subject % 2];
+        trial.expose(subject, first_ms);
+        // Among the subjects whose window has closed, the gap hides far more orders with `off`.
+        let day = time_ms / DAY_MS;
+        if subject / 2 % 5 < 2 && day < 20 && !(13..18).contains(&day) {
+            trial.track(subject, time_ms as i64, "buy", 1.0);
+        }
+    }
+    let results = trial.look(20 * DAY_MS);
+    for variant in &results.variants {
+        let mean = variant.metrics[0].matured_mean.unwrap();
+        assert!((mean - 0.4).abs() < 0.001, "{mean}");
     }
 }
 
@@ -206,7 +213,7 @@ fn dates_without_a_time_are_reported_but_the_habits_of_regular_users_are_not() {
             });
         }
         assert_eq!(
-            warns(&look(&mut trial, 30 * DAY_MS), "early-outcomes"),
+            warns(&trial.look(30 * DAY_MS), "early-outcomes"),
             is_reported
         );
     }
@@ -224,7 +231,7 @@ fn a_wrong_sample_ratio_shows_before_any_window_has_closed() {
     (0..1_280)
         .filter(|n| n % 2 == 0 || *n < 320)
         .for_each(|subject| trial.expose(subject, 0));
-    let verdict = look(&mut trial, DAY_MS).verdict;
+    let verdict = trial.look(DAY_MS).verdict;
     assert_eq!(verdict.outcome, "not_enough_data");
     assert!(verdict.text.contains("sample ratio mismatch"));
 }
@@ -238,5 +245,5 @@ fn late_outcomes_and_early_warnings_keep_their_error_rates() {
     println!(
         "false winners {with}, or {without} without a watermark; harm found {found}; false alerts {false_alerts}"
     );
-    assert!(with <= 0.05 && found >= 0.99 && false_alerts <= 0.05);
+    assert!(with <= 0.05 && without <= 0.06 && found >= 0.99 && false_alerts <= 0.05);
 }

@@ -7,13 +7,11 @@ use super::Report;
 use super::table::Table;
 use crate::moments::{Moments, Pair};
 use crate::query::{self, AUTO_MAX_MS};
-use crate::statistics::{Look, Test, fixed_sample};
+use crate::statistics::{Look, Test, fixed_sample, planned_sample};
 use crate::sums::{DAY_MS, time};
 
 /// The days before today over which the rate of new units is measured.
 const RATE_DAYS: u64 = 7;
-/// The last look is stricter than the only look of a fixed test. This much more data gives it the same power.
-const SAMPLE_FACTOR: f64 = 1.1;
 
 /// The first metric, once every variant has enough data for a test.
 pub(super) struct Planner<'a> {
@@ -27,7 +25,7 @@ pub(super) struct Planner<'a> {
 impl Report<'_> {
     /// Whether a test with an automatic end ends now, at one of its [possible ends](query::possible_ends_ms).
     pub fn ends_now(self) -> bool {
-        let table = Table::new(self, self.sums().cohorts.iter(), 1);
+        let table = Table::new(self, self.sums().cohorts.iter());
         let has_sample = |planner: Planner<'_>| {
             planner
                 .planned_units()
@@ -55,11 +53,7 @@ impl<'a> Planner<'a> {
         let mut ends = query::possible_ends_ms(report.config, report.phase);
         ends.extend(report.config.fixed_end_ms(report.phase));
         ends.retain(|end_ms| *end_ms + report.open_ms() > report.now_ms && !report.is_exploratory);
-        let look = if report.is_decided() {
-            report.last_look()
-        } else {
-            Look::Sequential
-        };
+        let look = report.look(0);
         let needed = match ends.is_empty() && !report.is_decided() {
             true => self.sequential_units(),
             false => self.planned_units(),
@@ -125,12 +119,8 @@ impl<'a> Planner<'a> {
             _ => 0.0,
         };
         let difference = target * self.pooled.mean()? / (1.0 + excess);
-        let factor = if self.report.config.stop_early {
-            SAMPLE_FACTOR
-        } else {
-            1.0
-        };
-        let units = factor * fixed_sample(pooled.variance(), difference, shares, self.tests.len());
+        let fixed = fixed_sample(pooled.variance(), difference, shares, self.tests.len());
+        let units = planned_sample(fixed, self.report.config.stop_early);
         units.is_finite().then(|| units.ceil())
     }
 

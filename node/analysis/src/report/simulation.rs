@@ -43,7 +43,7 @@ fn winners(
                     }
                 }
             }
-            let table = Table::new(trial.report(&summed), summed.sums.cohorts.iter(), 1);
+            let table = Table::new(trial.report(&summed), summed.sums.cohorts.iter());
             let test = table.test(&table.arms[1], 0);
             decided += usize::from(test.is_ok());
             test.is_ok_and(|test| test.order().is_ne())

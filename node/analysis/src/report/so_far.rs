@@ -6,7 +6,7 @@ use pennon_client::api::ExperimentResults;
 use pennon_raft_store::values::{MetricKind, PhaseSums};
 
 use super::Report;
-use crate::moments::{self, Pair};
+use crate::moments::{self, Moments, Pair};
 use crate::statistics::{SUBJECTS_MIN, is_harmed};
 
 impl<'a> Report<'a> {
@@ -20,7 +20,10 @@ impl<'a> Report<'a> {
         let mut sums = Cow::Borrowed(self.sums());
         if self.summed.has_open_windows() {
             // Without moments, the plain sums apply, and they are over all subjects.
-            for cohort in &mut sums.to_mut().cohorts {
+            let PhaseSums {
+                cohorts, exposed, ..
+            } = sums.to_mut();
+            for cohort in cohorts.iter_mut().chain(exposed) {
                 cohort.moments.clear();
             }
         }
@@ -34,6 +37,11 @@ impl<'a> Report<'a> {
         };
         let tests = results.comparisons.len();
         let subjects_min = self.config.min_subjects.unwrap_or(SUBJECTS_MIN);
+        // A variant can change who activates, so only all exposed subjects can show harm by themselves.
+        let randomized = match self.config.activation {
+            Some(_) => &sums.exposed,
+            None => &sums.cohorts,
+        };
         let mut comparisons = results.comparisons.iter_mut();
         for (column, metric) in sums.definitions.iter().enumerate() {
             let mut arms = Vec::new();
@@ -43,9 +51,9 @@ impl<'a> Report<'a> {
                     .variants
                     .iter()
                     .position(|name| *name == variant.variant);
-                let arm = moments::of_variant(&sums, at, column);
-                variant.metrics[column].mean_so_far = arm.mean();
-                arms.push(arm);
+                variant.metrics[column].mean_so_far = moments::of_variant(&sums, at, column).mean();
+                let own = randomized.iter().filter(|one| Some(one.variant) == at);
+                arms.push(Moments::of(own, column));
             }
             let is_open = !self.is_decided() && self.obstacle(column).is_none();
             let kind = metric

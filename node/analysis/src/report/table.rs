@@ -2,14 +2,16 @@
 
 use std::cmp::Ordering;
 
-use pennon_client::api::{Comparison, MetricResult, VariantResult};
+use pennon_client::api::{Comparison, MetricResult, SampleRatio, VariantResult};
 use pennon_raft_store::values::{CohortSums, FindingKind, Metric, MetricDirection, MetricKind};
 use serde_json::json;
 
-use super::Report;
+use super::{Report, activation};
 use crate::moments::{Moments, Pair};
 use crate::query::ratio_wait_ms;
-use crate::statistics::{Difference, Look, SUBJECTS_MIN, Sample, Test, check_conversions};
+use crate::statistics::{
+    Difference, Look, MISMATCH_P, SUBJECTS_MIN, Sample, Test, check_conversions, sample_ratio_p,
+};
 
 /// The totals of one variant.
 pub(super) struct Arm {
@@ -22,9 +24,12 @@ pub(super) struct Table<'a> {
     report: Report<'a>,
     /// The control first.
     pub(super) arms: Vec<Arm>,
-    /// The number of tests that share the false positive rate.
-    tests: usize,
-    look: Look,
+    /// With an activation event, the same variants with all exposed subjects.
+    exposed: Option<Box<Table<'a>>>,
+    /// If this is a slice of a breakdown, the number of slices that a reader picks from.
+    slices: Option<usize>,
+    /// Whether it is one of a series of looks, even at a fixed-length test.
+    is_sequential: bool,
 }
 
 impl Arm {
@@ -72,34 +77,74 @@ impl Arm {
 }
 
 impl<'a> Table<'a> {
-    /// `groups` is the number of such tables that a reader picks from.
     pub(super) fn new<'c>(
         report: Report<'a>,
         cohorts: impl Iterator<Item = &'c CohortSums>,
-        groups: usize,
     ) -> Self {
-        let (cohorts, control) = (Vec::from_iter(cohorts), &report.config.control);
+        let mut table = Self::plain(report, cohorts);
+        if report.config.activation.is_some() {
+            table.exposed = Some(Box::new(Self::plain(report, report.sums().exposed.iter())));
+        }
+        table
+    }
+
+    fn plain<'c>(report: Report<'a>, cohorts: impl Iterator<Item = &'c CohortSums>) -> Self {
+        let cohorts = Vec::from_iter(cohorts);
+        let control = &report.config.control;
         let others = report.phase.variants.iter().filter(|name| *name != control);
         let names = [control].into_iter().chain(others);
-        let arms = Vec::from_iter(names.map(|name| Arm::new(report, name, &cohorts)));
         Self {
             report,
-            tests: groups * (arms.len() - 1),
-            arms,
-            look: if report.is_decided() {
-                report.last_look()
-            } else {
-                Look::Sequential
-            },
+            arms: Vec::from_iter(names.map(|name| Arm::new(report, name, &cohorts))),
+            exposed: None,
+            slices: None,
+            is_sequential: false,
         }
     }
 
-    /// For a series of looks, even at a fixed-length test.
+    pub(super) fn of_slice<'c>(
+        report: Report<'a>,
+        cohorts: impl Iterator<Item = &'c CohortSums>,
+        slices: usize,
+    ) -> Self {
+        Self {
+            slices: Some(slices),
+            ..Self::new(report, cohorts)
+        }
+    }
+
     pub(super) fn sequential(self) -> Self {
         Self {
-            look: Look::Sequential,
+            is_sequential: true,
             ..self
         }
+    }
+
+    pub(super) fn exposed(&self) -> Option<&Self> {
+        self.exposed.as_deref()
+    }
+
+    pub(super) fn sample_ratio(&self) -> SampleRatio {
+        if self.slices.is_none()
+            && let Some(of_all) = self.exposed().map(Self::sample_ratio)
+            && of_all.mismatch
+        {
+            return of_all;
+        }
+        let arms = self.arms.iter();
+        let shares = Vec::from_iter(arms.map(|arm| (arm.units(), arm.result.expected_share)));
+        // Without their units, the subjects are not independent.
+        let p = sample_ratio_p(&shares).filter(|_| self.report.flaw().is_none());
+        let level = MISMATCH_P / self.slices.unwrap_or(1) as f64;
+        build!(SampleRatio {
+            p,
+            mismatch: p.is_some_and(|p| p < level)
+        })
+    }
+
+    /// The headline disowns a total with a wrong sample ratio. A slice has no headline, so it is not judged at all.
+    fn is_mismatched_slice(&self) -> bool {
+        self.slices.is_some() && self.sample_ratio().mismatch
     }
 
     pub(super) fn variants(&self) -> Vec<VariantResult> {
@@ -115,6 +160,22 @@ impl<'a> Table<'a> {
                     .map(move |arm| self.compare(arm, column))
             })
             .collect()
+    }
+
+    /// The position of a variant, which is the same in all tables of a report.
+    fn position(&self, arm: &Arm) -> usize {
+        let arms = self.arms.iter();
+        arms.take_while(|one| one.result.variant != arm.result.variant)
+            .count()
+    }
+
+    /// Whether a variant's estimated difference is on the given side of zero.
+    fn has_sign(&self, position: usize, column: usize, sign: Ordering) -> bool {
+        let [control, variant] = self.pair(&self.arms[position], column).cautious();
+        variant
+            .mean()
+            .zip(control.mean())
+            .is_some_and(|(own, base)| own.total_cmp(&base) == sign)
     }
 
     fn metric(&self, column: usize) -> &Metric {
@@ -140,6 +201,9 @@ impl<'a> Table<'a> {
     pub(super) fn test(&self, arm: &Arm, column: usize) -> Result<Test, String> {
         if let Some(why) = self.report.obstacle(column) {
             return Err(why.into());
+        }
+        if self.is_mismatched_slice() {
+            return Err("its subjects per variant do not match the weights".into());
         }
         let (metric, both) = (self.metric(column), [&self.arms[0], arm]);
         let needed = self.report.config.min_subjects.unwrap_or(SUBJECTS_MIN);
@@ -168,7 +232,17 @@ impl<'a> Table<'a> {
             _ => {}
         }
         let [control, variant] = self.pair(arm, column).cautious();
-        let test = Test::new(control, variant, self.tests, needed)?.at(self.look);
+        let variants = self.arms.len() - 1;
+        let tests = variants * self.slices.unwrap_or(1) * self.report.family_size(column);
+        let look = match self.is_sequential {
+            true => Look::Sequential,
+            false => self.report.look(column),
+        };
+        let mut test = Test::new(control, variant, tests, needed)?.at(look);
+        if let Some(exposed) = self.exposed() {
+            let units = both.map(|arm| exposed.arms[self.position(arm)].units());
+            test = activation::allowing_for_rates(test, [control, variant], units);
+        }
         if metric.kind == MetricKind::Conversion && metric.denominator.is_none() {
             check_conversions(moments[0].conversions(), moments[1].conversions())?;
         }
@@ -184,8 +258,16 @@ impl<'a> Table<'a> {
     fn compare(&self, arm: &Arm, column: usize) -> Comparison {
         let test = self.test(arm, column);
         let prefers_more = self.metric(column).direction == MetricDirection::Increase;
-        let outcome = match test.as_ref().map(|test| test.order()) {
+        let order = test.as_ref().map(|test| test.order());
+        let is_contradicted = order.is_ok_and(|order| {
+            let exposed = self
+                .exposed()
+                .filter(|_| order.is_ne() && self.slices.is_none());
+            exposed.is_some_and(|all| !all.has_sign(self.position(arm), column, order))
+        });
+        let outcome = match order {
             Err(_) => "not_enough_data",
+            Ok(_) if is_contradicted => "inconclusive",
             Ok(Ordering::Equal) => "inconclusive",
             Ok(order) if order.is_gt() == prefers_more => "better",
             Ok(_) => "worse",
@@ -204,7 +286,10 @@ impl<'a> Table<'a> {
             interval,
             relative_interval
         });
-        if self.report.flaw().is_some() || self.report.is_evicted() {
+        if is_contradicted {
+            comparison.detail = Some(activation::CONTRADICTED.into());
+        }
+        if self.report.flaw().is_some() || self.report.is_evicted() || self.is_mismatched_slice() {
             return comparison;
         }
         let pair = self.pair(arm, column);

@@ -11,21 +11,21 @@ use crate::local::Phase;
 use crate::query::{NEVER_MS, Query, Selection};
 use crate::sums::DAY_MS;
 
-pub(super) const START_MS: u64 = 20_000 * DAY_MS;
+pub(crate) const START_MS: u64 = 20_000 * DAY_MS;
 const HOUR_MS: u64 = 3_600_000;
 const VARIANTS: [&str; 2] = ["off", "on"];
 
 /// An even split of `off` and `on`, with its events.
-pub(super) struct Trial {
-    pub(super) config: ExperimentConfig,
-    pub(super) phase: ExperimentPhase,
-    pub(super) query: Query,
-    pub(super) index: Index,
+pub(crate) struct Trial {
+    pub(crate) config: ExperimentConfig,
+    pub(crate) phase: ExperimentPhase,
+    pub(crate) query: Query,
+    pub(crate) index: Index,
 }
 
 impl Trial {
     /// The first of `metrics` decides, and the others can be its denominator.
-    pub(super) fn new(metrics: Value) -> Self {
+    pub(crate) fn new(metrics: Value) -> Self {
         let key = metrics.as_object().unwrap().keys().next().unwrap().clone();
         let variants = Vec::from(VARIANTS.map(String::from));
         let mut query = Query {
@@ -51,7 +51,9 @@ impl Trial {
             metrics: Vec::new(),
             denominators: Default::default(),
             cuped_ms: None,
+            activation: None,
             is_for_guard: false,
+            ignores_silences: false,
             outlasts_phase: false,
             skips_browsers: false,
             skips_earlier_subjects: false,
@@ -71,7 +73,13 @@ impl Trial {
         }
     }
 
-    fn add(&mut self, subject: usize, after_ms: i64, context: &Context, body: Body<&str>) {
+    pub(crate) fn add(
+        &mut self,
+        subject: usize,
+        after_ms: i64,
+        context: &Context,
+        body: Body<&str>,
+    ) {
         let mut holder: Event = Event {
             id: "i".into(),
             environment: "e".into(),
@@ -96,7 +104,7 @@ impl Trial {
     }
 
     /// Even subjects see `off`.
-    fn expose_in(&mut self, subject: usize, after_ms: u64, context: &Context) {
+    pub(crate) fn expose_in(&mut self, subject: usize, after_ms: u64, context: &Context) {
         let body = Body::Exposure {
             flag: "f",
             variant: VARIANTS[subject % 2],
@@ -107,11 +115,11 @@ impl Trial {
         self.add(subject, after_ms as i64, context, body);
     }
 
-    pub(super) fn expose(&mut self, subject: usize, after_ms: u64) {
+    pub(crate) fn expose(&mut self, subject: usize, after_ms: u64) {
         self.expose_in(subject, after_ms, &Context::default());
     }
 
-    pub(super) fn track(&mut self, subject: usize, after_ms: i64, metric: &str, value: f64) {
+    pub(crate) fn track(&mut self, subject: usize, after_ms: i64, metric: &str, value: f64) {
         self.add(
             subject,
             after_ms,
@@ -120,7 +128,7 @@ impl Trial {
         );
     }
 
-    pub(super) fn report<'a>(&'a self, summed: &'a Summed) -> Report<'a> {
+    pub(crate) fn report<'a>(&'a self, summed: &'a Summed) -> Report<'a> {
         Report {
             config: &self.config,
             phase: &self.phase,
@@ -128,16 +136,25 @@ impl Trial {
             summed,
             pauses: &[],
             is_exploratory: self.query.selection.is_some(),
+            correction: Correction::LaterMetrics,
+            has_partial_audience: false,
             now_ms: self.query.now_ms,
         }
     }
 
-    pub(super) fn summed(&self) -> Summed {
+    pub(crate) fn summed(&self) -> Summed {
         Phase::new(&self.index, &self.query).summed()
     }
 
-    pub(super) fn results(&self) -> ExperimentResults {
+    pub(crate) fn results(&self) -> ExperimentResults {
         self.report(&self.summed()).results()
+    }
+
+    /// The results at a time, without the exposures that are still to come.
+    pub(crate) fn look(&mut self, after_ms: u64) -> ExperimentResults {
+        self.query.now_ms = START_MS + after_ms;
+        self.query.times = 1..=self.query.now_ms.min(self.query.windows_end_ms);
+        self.report(&self.summed()).totals()
     }
 
     fn means(&self) -> Vec<Option<f64>> {
@@ -146,6 +163,31 @@ impl Trial {
             .iter()
             .map(|one| one.metrics[0].matured_mean)
             .collect()
+    }
+}
+
+/// With `on`, the second metric is lower by 3.6 standard errors.
+#[test]
+fn later_metrics_are_corrected_for_their_number() {
+    for (later_metrics, outcome) in [(1, "worse"), (19, "inconclusive")] {
+        let mut trial = conversion();
+        let keys = Vec::from_iter((0..later_metrics).map(|n| format!("later{n}")));
+        let metric = trial.query.metrics[0].1.clone();
+        trial
+            .query
+            .set_metrics(&keys, |_| Some(metric.clone()))
+            .unwrap();
+        for subject in 0..4_000 {
+            trial.expose(subject, 0);
+            if subject / 2 < [1_000, 886][subject % 2] {
+                trial.track(subject, 0, "later0", 1.0);
+            }
+        }
+        let results = trial.results();
+        let comparison = &results.comparisons[1];
+        assert_eq!(comparison.outcome, outcome);
+        assert_eq!(comparison.interval.unwrap()[1] < 0.0, outcome == "worse");
+        assert_eq!(results.verdict.text.contains("worse"), outcome == "worse");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use pennon_client::api::{Comparison, ExperimentResults, Verdict};
 
-use super::Report;
+use super::{Report, activation};
 use crate::sums::time;
 
 /// Pauses dilute an effect. Above this share of the time, the interval is no bound on it.
@@ -10,6 +10,9 @@ const PAUSED_SHARE_MAX: f64 = 0.1;
 
 pub(super) fn verdict(report: Report<'_>, results: &ExperimentResults) -> Verdict {
     let mut verdict = conclude(report, results);
+    if matches!(verdict.outcome.as_str(), "winner" | "inconclusive") {
+        verdict.text += scope(report);
+    }
     verdict.text += &proven_harm(results, &verdict);
     if verdict.winner.is_some() {
         verdict.text += &silent_metrics(report);
@@ -25,12 +28,29 @@ pub(super) fn verdict(report: Report<'_>, results: &ExperimentResults) -> Verdic
             awaited.event
         );
     }
+    if report.is_decided()
+        && !results.comparisons.is_empty()
+        && let Some(event) = report.silent_event(0)
+    {
+        verdict.text += &format!(
+            " The interval stays sequential until the missing outcomes of {event} arrive or the results are final."
+        );
+    }
     if results.incomplete && !report.is_evicted() {
         verdict.text += " The data is incomplete.";
-    } else if !report.summed.arrivals.stalled.is_empty() {
-        verdict.text += " Outcomes seem to be missing.";
     }
     verdict
+}
+
+/// A metric without a window cannot tell sooner from more.
+fn scope(report: Report<'_>) -> &'static str {
+    if report.sums().definitions[0].window_seconds.is_some() {
+        ""
+    } else if report.phase.ended_ms.is_some() || report.is_decided() {
+        " Without a window, this counts outcomes up to the end."
+    } else {
+        " Without a window, this counts outcomes so far."
+    }
 }
 
 /// The metrics on which a variant's comparisons pass a test, if there are any.
@@ -140,8 +160,15 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
     let primary = &results.comparisons[..results.variants.len() - 1];
     let all = |outcome| primary.iter().all(|one| one.outcome == outcome);
     if let Some(detail) = detail.as_ref().filter(|_| all("not_enough_data")) {
-        let text = format!("Not enough data for {metric}: {detail}.");
+        let among = match &results.activation {
+            Some(activation) => format!(" among the subjects with {}", activation.event),
+            None => String::new(),
+        };
+        let text = format!("Not enough data for {metric}{among}: {detail}.");
         return new("not_enough_data", None, text);
+    }
+    if let Some(text) = activation::unequal_rates(results) {
+        return new("invalid", None, text);
     }
     if results.srm.mismatch {
         let text = "Do not trust these results: the subjects per variant do not match the weights \
@@ -179,6 +206,12 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
 }
 
 fn inconclusive(report: Report<'_>, metric: &str, primary: &[Comparison]) -> Verdict {
+    // No other comparison with enough data has a detail.
+    let mut tested = primary.iter().filter(|one| one.interval.is_some());
+    if let Some(why) = tested.find_map(|one| one.detail.as_deref()) {
+        let text = format!("No winner: the activated subjects differ on {metric}, but {why}.");
+        return new("inconclusive", None, text);
+    }
     let bound = primary.iter().try_fold(0.0, |bound: f64, one| {
         let [low, high] = one.relative_interval?;
         Some(bound.max(-low).max(high))

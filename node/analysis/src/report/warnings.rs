@@ -1,10 +1,12 @@
 //! Reasons to be cautious about results.
 
-use pennon_client::api::ExperimentResults;
+use std::collections::BTreeSet;
+
+use pennon_client::api::{Breakdown, ExperimentResults};
 use pennon_editing::time::in_words;
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::values::{FindingKind, MetricKind};
+use pennon_raft_store::values::{FindingKind, MetricKind, OutcomeSums};
 
 use super::Report;
 use crate::sums::has_many_unmatched;
@@ -75,8 +77,61 @@ pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<W
                 breakdown.attribute
             )));
         }
+        // The headline already tells of a mismatch in the total.
+        if !results.srm.mismatch {
+            warnings.extend(about_slices(breakdown));
+        }
     }
     warnings
+}
+
+fn about_slices(breakdown: &Breakdown) -> Option<Warning> {
+    let groups = breakdown.groups.iter();
+    let mismatched = groups.filter(|group| group.srm.as_ref().is_some_and(|srm| srm.mismatch));
+    let values = Vec::from_iter(mismatched.map(|group| group.value.as_deref().unwrap_or("(none)")));
+    if values.is_empty() {
+        return None;
+    }
+    Some(Code::SliceMismatch.warning(format!(
+        "where {} is {}, the subjects per variant do not match the weights, so they are not compared; \
+         check whether a variant loses exposures there, which can also distort the total",
+        breakdown.attribute,
+        values.join(" or ")
+    )))
+}
+
+/// Whether so many outcomes match no subject that the keys are probably wrong.
+fn has_suspect_keys(report: Report<'_>, key: &str, counts: &OutcomeSums) -> bool {
+    /// Even a rare outcome is to be expected of so many subjects.
+    const SUBJECTS_MIN: u64 = 1_000;
+    if report.is_exploratory || !has_many_unmatched(counts) {
+        return false;
+    }
+    let has_no_match = counts.in_window() == 0;
+    // Most outcomes are then of people outside the test, so only a complete lack of matches is suspect.
+    if report.has_partial_audience || report.config.activation.is_some() {
+        let is_delayed = report
+            .definition(key)
+            .is_some_and(|one| one.delay_seconds.is_some());
+        return has_no_match && !is_delayed && report.subjects() >= SUBJECTS_MIN;
+    }
+    // The subjects of an earlier phase have outcomes too.
+    report.phase.number <= 1 || has_no_match
+}
+
+fn about_filter(report: Report<'_>, key: &str, counts: &OutcomeSums) -> Option<Warning> {
+    let filter = &report.definition(key)?.filter;
+    if counts.without_attribute < 10 || 5 * counts.without_attribute <= counts.in_window() {
+        return None;
+    }
+    let names = BTreeSet::from_iter(filter.iter().map(|one| one.attribute.as_str()));
+    Some(Code::MissingAttribute.warning(format!(
+        "{} of {} outcomes of {key} do not count, because they lack the attribute {}; \
+         send it with each outcome, and note that it is stored only since a metric names it",
+        counts.without_attribute,
+        counts.in_window(),
+        Vec::from_iter(names).join(" or ")
+    )))
 }
 
 fn about_pauses(report: Report<'_>) -> Option<Warning> {
@@ -122,9 +177,8 @@ fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
             .map(|why| Code::StalledOutcomes.warning(why)),
     );
     for (metric, counts) in &report.sums().outcomes {
-        // The outcomes of unselected subjects are unmatched, and so are those of an earlier phase's.
-        let has_others = report.is_exploratory || report.phase.number > 1 && counts.used > 0;
-        if has_many_unmatched(counts) && !has_others {
+        warnings.extend(about_filter(report, metric, counts));
+        if has_suspect_keys(report, metric, counts) {
             let keys = match report.summed.unmatched_keys.get(metric) {
                 Some(keys) if !report.summed.exposed_keys.is_empty() => format!(
                     ": outcomes have {}, and exposures have {}",
@@ -133,14 +187,20 @@ fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
                 ),
                 _ => String::new(),
             };
+            let unit = match &report.design.unit {
+                Some(unit) if report.config.per_unit => {
+                    format!(", or give outcomes the attribute {unit}")
+                }
+                _ => String::new(),
+            };
             warnings.push(Code::UnmatchedOutcomes.warning(format!(
                 "{} outcomes of {metric} match no subject, and {} are used; \
                  unless they are of users who never see this experiment, \
-                 check the subject keys{keys}",
+                 check the subject keys{unit}{keys}",
                 counts.unmatched, counts.used
             )));
         }
-        if counts.just_early >= 10 && counts.just_early > counts.used / 5 {
+        if counts.just_early >= 10 && counts.just_early > counts.in_window() / 5 {
             warnings.push(Code::EarlyOutcomes.warning(format!(
                 "{} outcomes of {metric} are ignored, \
                  because they are dated just before their exposure; \

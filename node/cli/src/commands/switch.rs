@@ -142,7 +142,7 @@ impl EnableCommand {
     }
 
     fn for_some(&self, context: &CliContext, flag: &str) -> Result<ops::EnableFlagFor, Failure> {
-        let when = read_conditions(context, &self.when)?;
+        let when = read_conditions(context, "--when", &self.when)?;
         let subjects = build!(SubjectConditions { when });
         Ok(ops::EnableFlagFor::new(&self.scope.env, flag, &subjects))
     }
@@ -232,7 +232,7 @@ impl DisableCommand {
     }
 
     async fn disable_all(&self, context: &CliContext) -> Result<(), Failure> {
-        let when = read_conditions(context, &self.when)?;
+        let when = read_conditions(context, "--when", &self.when)?;
         let audience = match when.is_empty() {
             true => String::new(),
             false => shown(&format!(

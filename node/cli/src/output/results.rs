@@ -1,7 +1,7 @@
 //! Draws the results of an experiment.
 
 use pennon_client::api::{
-    Breakdown, Comparison, ExperimentResults, MetricResult, VariantResult, Verdict,
+    Activation, Breakdown, Comparison, ExperimentResults, MetricResult, VariantResult, Verdict,
 };
 
 use super::terminal::{Cell, Paint, Terminal, age, or_dash, shown};
@@ -116,6 +116,9 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
                 .map(|note| terminal.paint(shown(note), Paint::Dim)),
         );
     }
+    if let Some(activation) = &results.activation {
+        lines.extend(all_exposed(terminal, activation));
+    }
     for breakdown in results.breakdowns.iter().flatten() {
         lines.extend(groups(terminal, breakdown));
     }
@@ -161,6 +164,17 @@ fn subjects(terminal: &Terminal, results: &ExperimentResults) -> Vec<String> {
         "\nSubjects: {}",
         shown(&each(variants, |one| one.subjects))
     )];
+    if let Some(activation) = &results.activation {
+        let rates = activation.rates.iter().map(|one| {
+            let percent = or_dash(one.rate.map(|rate| format!("{:.2}%", 100.0 * rate)));
+            format!("{} {percent} of {}", one.variant, one.exposed)
+        });
+        let rates = Vec::from_iter(rates).join(", ");
+        lines.push(shown(&format!(
+            "Activated by {}: {rates}",
+            activation.event
+        )));
+    }
     lines.extend(results.unit.as_ref().map(|unit| {
         let units = each(variants, |one| one.units.unwrap_or_default());
         shown(&format!("Units of analysis ({unit}): {units}"))
@@ -175,7 +189,7 @@ fn subjects(terminal: &Terminal, results: &ExperimentResults) -> Vec<String> {
         ));
     }
     lines.extend(results.srm.p.map(|p| match results.srm.mismatch {
-        true => terminal.paint(format!("Sample ratio: mismatch (p = {p:.1e})"), Paint::Bad),
+        true => terminal.paint("Sample ratio: mismatch (p < 0.001)", Paint::Bad),
         false => format!("Sample ratio: as expected (p = {p:.3})"),
     }));
     lines
@@ -283,6 +297,10 @@ fn notes(results: &ExperimentResults, at: usize, metric: &MetricResult) -> Vec<S
             100.0 * reduction.max(0.0)
         )
     }));
+    let unmatched = match results.activation {
+        Some(_) => "matching no activated subject",
+        None => "matching no subject",
+    };
     for counts in results.outcomes.iter().flatten() {
         let of = match &counts.metric {
             own if *own == metric.metric => String::new(),
@@ -292,7 +310,12 @@ fn notes(results: &ExperimentResults, at: usize, metric: &MetricResult) -> Vec<S
         let others = [
             (counts.too_early, "too early"),
             (counts.too_late, "too late"),
-            (counts.unmatched, "matching no subject"),
+            (counts.unmatched, unmatched),
+            (counts.filtered_out.unwrap_or(0), "not matching the filter"),
+            (
+                counts.without_attribute.unwrap_or(0),
+                "without the filter's attribute",
+            ),
             (counts.excluded, "of excluded subjects or in a pause"),
         ];
         let others = others.iter().filter(|(count, _)| *count > 0);
@@ -309,6 +332,20 @@ fn notes(results: &ExperimentResults, at: usize, metric: &MetricResult) -> Vec<S
     notes
 }
 
+/// The first metric among all exposed subjects, whether or not they have activated.
+fn all_exposed(terminal: &Terminal, activation: &Activation) -> Vec<String> {
+    let Some(Comparison { metric, .. }) = activation.comparisons.first() else {
+        return Vec::new();
+    };
+    let scale = scale(activation.comparisons.iter(), metric);
+    let rows = rows(&activation.variants, &activation.comparisons, 0, scale);
+    let title = shown(&format!("{metric} among all exposed subjects"));
+    vec![
+        format!("\n{}", terminal.paint(title, Paint::Bold)),
+        terminal.table(&COLUMNS, rows),
+    ]
+}
+
 /// The first metric by the values of an attribute.
 fn groups(terminal: &Terminal, breakdown: &Breakdown) -> Vec<String> {
     let comparisons = || breakdown.groups.iter().flat_map(|group| &group.comparisons);
@@ -318,14 +355,19 @@ fn groups(terminal: &Terminal, breakdown: &Breakdown) -> Vec<String> {
     let scale = scale(comparisons(), metric);
     let rows = breakdown.groups.iter().flat_map(|group| {
         let rows = rows(&group.variants, &group.comparisons, 0, scale);
+        let is_mismatched = group.srm.as_ref().is_some_and(|srm| srm.mismatch);
         rows.zip(&group.variants)
             .enumerate()
-            .map(|(at, (mut row, variant))| {
+            .map(move |(at, (mut row, variant))| {
                 let value = if at == 0 {
                     group.value.as_deref().unwrap_or("(none)")
                 } else {
                     ""
                 };
+                if at > 0 && is_mismatched {
+                    row.pop();
+                    row.push(Cell::painted("sample ratio mismatch", Paint::Bad));
+                }
                 row.splice(..0, [value.into(), variant.subjects.to_string().into()]);
                 row
             })

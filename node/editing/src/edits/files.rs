@@ -179,8 +179,8 @@ impl Past {
             return merged;
         }
         let mut file = file.clone();
-        if object.kind() == Kind::Flag {
-            visibility::complete_file(&mut file, current, is_exported);
+        if matches!(object.kind(), Kind::Flag | Kind::Retention) {
+            crate::omitted::complete_file(object.kind(), &mut file, current, is_exported);
             merged.value.clone_from(&file);
         }
         let file = &file;

@@ -200,8 +200,8 @@ impl Editor {
             base = stored.clone();
         }
         let mut value = self.merged(&object, &base, &value)?;
+        crate::omitted::complete(kind, &mut value, &stored);
         if kind == Kind::Flag {
-            visibility::complete(&mut value, &stored);
             variants::check_draft(&self.view, &self.caller, &object, &value)?;
         }
         let follower = self.variant_flag_after(&object, &value);

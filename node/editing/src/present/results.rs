@@ -19,6 +19,12 @@ pub fn labelled(flag: Option<&Flag>, mut results: ExperimentResults) -> Experime
             relabel(&mut group.variants, &mut group.comparisons);
         }
     }
+    if let Some(activation) = &mut results.activation {
+        relabel(&mut activation.variants, &mut activation.comparisons);
+        for rate in &mut activation.rates {
+            rate.variant = label(flag, &rate.variant).into();
+        }
+    }
     results.control = label(flag, &results.control).into();
     results
 }

@@ -95,26 +95,11 @@ impl Forecast {
             value.events = events.or(value.events);
             value.days = days.or(value.days);
         });
-        let thin = events
-            .and_then(|_| offer_first_exposures(view, environment, days))
-            .unwrap_or_default();
         Some(format!(
             "{environment} evicts {what} {left}, \
-             and it can then have no winner; {thin}add a ClickHouse sink, or raise the limit with: {raise}"
+             and it can then have no winner; add a ClickHouse sink, or raise the limit with: {raise}"
         ))
     }
-}
-
-/// The start of a list of remedies, if the environment stores repeats that it need not.
-fn offer_first_exposures(view: &Machine, environment: &str, days: Option<u32>) -> Option<String> {
-    let (stored, _) = view.event_retention(environment).unwrap_or_default();
-    (stored.repeats != Some(false)).then(|| {
-        let command = put_command(view, environment, |value| {
-            value.repeats = Some(false);
-            value.days = days.or(value.days);
-        });
-        format!("keep one exposure per subject ({command}), ")
-    })
 }
 
 #[cfg(test)]

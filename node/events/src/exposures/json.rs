@@ -1,9 +1,12 @@
 //! Events as JSON. Each event of a batch is parsed on its own, so that an invalid one does not affect the others.
 
+use std::collections::BTreeMap;
+
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Code, FlagKey, KEY_LEN_MAX, Version};
 use pennon_raft_store::exposures::{Body, Context, Event, parse_time};
+use pennon_raft_store::values::OUTCOME_ATTRIBUTE_LEN_MAX;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -12,7 +15,7 @@ use smol_str::SmolStr;
 pub(crate) const SUBJECT_LEN_MAX: usize = 1_024;
 const ID_LEN_MAX: usize = 64;
 const AT_LEN_MAX: usize = 64;
-pub const ATTRIBUTES_MAX: usize = 3;
+const ATTRIBUTES_MAX: usize = 3;
 const ATTRIBUTE_LEN_MAX: usize = 64;
 /// How far a client's clock may be ahead.
 const AHEAD_MS_MAX: u64 = 300_000;
@@ -70,7 +73,8 @@ struct Fields {
     version: Value,
     experiment: Value,
     unit: Value,
-    attributes: Value,
+    /// Not parsed yet, so that an attribute that an outcome does not keep cannot make it invalid.
+    attributes: Option<Box<RawValue>>,
 }
 
 impl Parser {
@@ -169,15 +173,10 @@ impl Parser {
             corrects: None,
             body,
         };
-        // The attributes of an outcome are its units.
-        let context = context(
-            fields,
-            if is_exposure {
-                ATTRIBUTE_LEN_MAX
-            } else {
-                SUBJECT_LEN_MAX
-            },
-        )?;
+        let context = match is_exposure {
+            true => exposure_context(fields)?,
+            false => outcome_context(fields)?,
+        };
         if self.exposures_only && context != Context::default() {
             let why = "unknown field: only /events takes unit and attributes";
             return Err(EventRejection::new(Code::UnknownField, why));
@@ -212,27 +211,57 @@ fn unreadable(json: &str, why: &serde_json::Error) -> EventRejection {
     }
 }
 
-fn context(fields: &Fields, len_max: usize) -> Result<Context, String> {
+fn exposure_context(fields: &Fields) -> Result<Context, String> {
     let unit = optional(&fields.unit, "unit", SUBJECT_LEN_MAX)?;
     let mut context = Context {
         unit: unit.map(Into::into),
         ..Context::default()
     };
-    if fields.attributes.is_null() {
+    let Some(attributes) = &fields.attributes else {
         return Ok(context);
-    }
+    };
     let invalid = || {
         format!(
             "attributes must be an object with at most {ATTRIBUTES_MAX} strings of up to \
-             {len_max} bytes"
+             {ATTRIBUTE_LEN_MAX} bytes"
         )
     };
-    context.attributes = Deserialize::deserialize(&fields.attributes).map_err(|_| invalid())?;
-    let fits =
-        |(name, value): (&String, &String)| name.len() <= KEY_LEN_MAX && value.len() <= len_max;
+    context.attributes = serde_json::from_str(attributes.get()).map_err(|_| invalid())?;
+    let fits = |(name, value): (&String, &String)| {
+        name.len() <= KEY_LEN_MAX && value.len() <= ATTRIBUTE_LEN_MAX
+    };
     match context.attributes.len() <= ATTRIBUTES_MAX && context.attributes.iter().all(fits) {
         true => Ok(context),
         false => Err(invalid()),
+    }
+}
+
+/// The attributes that an outcome could keep. [`KeptAttributes`](super::attributes::KeptAttributes) says which it does.
+fn outcome_context(fields: &Fields) -> Result<Context, String> {
+    let mut context = Context::default();
+    let Some(attributes) = &fields.attributes else {
+        return Ok(context);
+    };
+    let attributes: BTreeMap<String, &RawValue> =
+        serde_json::from_str(attributes.get()).map_err(|_| "attributes must be an object")?;
+    for (name, value) in attributes {
+        if let Some(text) =
+            attribute_text(value).filter(|text| text.len() <= OUTCOME_ATTRIBUTE_LEN_MAX)
+        {
+            context.attributes.insert(name, text);
+        }
+    }
+    Ok(context)
+}
+
+/// A whole number has the digits with which an exposure names it as its unit.
+fn attribute_text(value: &RawValue) -> Option<String> {
+    match serde_json::from_str(value.get()).ok()? {
+        Value::String(text) => Some(text),
+        Value::Bool(value) => Some(value.to_string()),
+        Value::Number(number) if number.is_f64() => Some(number.as_f64()?.to_string()),
+        Value::Number(integer) => Some(integer.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
 

@@ -14,13 +14,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use pennon_cluster::clock::Clock;
+use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::disk::is_out_of_files;
 use pennon_raft_store::exposures::{Exposures, Input, Stored};
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::raft::Blocking;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+pub mod attributes;
 pub mod calls;
 pub mod catalog;
 pub mod forecast;
@@ -38,7 +41,8 @@ pub mod reuse;
 mod scrub;
 pub mod sharing;
 
-use rate::Rate;
+use attributes::KeptAttributes;
+use rate::{Rate, Rates, Traffic};
 
 /// Events taken from the clients of an environment a second, unless told otherwise.
 pub const RATE_DEFAULT: u32 = 20_000;
@@ -96,9 +100,11 @@ pub struct Collector {
     queue: mpsc::Sender<Waiting>,
     /// Events a second, for each environment.
     rate: u32,
-    rates: Mutex<BTreeMap<String, Rate>>,
+    rates: Mutex<BTreeMap<String, Rates>>,
     browsers: Mutex<BTreeMap<String, Rate>>,
     requests: Semaphore,
+    /// By environment, with the version for which they hold.
+    attributes: Mutex<BTreeMap<EnvironmentKey, (Version, Arc<KeptAttributes>)>>,
     /// Whether a majority said which period it is.
     ready: watch::Sender<bool>,
     pub refusals: refusals::Refusals,
@@ -146,6 +152,7 @@ impl Collector {
             rates: Mutex::default(),
             browsers: Mutex::default(),
             requests: Semaphore::new(REQUESTS_MAX),
+            attributes: Mutex::default(),
             ready: watch::channel(false).0,
             refusals: Default::default(),
         }
@@ -192,9 +199,10 @@ impl Collector {
     pub fn admit(
         &self,
         environment: &str,
+        traffic: Traffic,
         now: Duration,
     ) -> Result<SemaphorePermit<'_>, ExposureError> {
-        self.with_rate(environment, |rate| rate.admit(now))
+        self.with_rate(environment, |rates| rates.admit(traffic, now))
             .map_err(ExposureError::Busy)?;
         let permit = self.requests.try_acquire();
         permit.map_err(|_| ExposureError::Busy(Duration::ZERO))
@@ -216,6 +224,29 @@ impl Collector {
         Ok(())
     }
 
+    /// Reads the attributes that outcomes keep once for each version.
+    pub fn kept_attributes(
+        &self,
+        view: &Machine,
+        environment: &EnvironmentKey,
+    ) -> Arc<KeptAttributes> {
+        let known = || {
+            self.attributes
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        if let Some((version, kept)) = known().get(environment)
+            && *version == view.version()
+        {
+            return kept.clone();
+        }
+        let kept = Arc::new(KeptAttributes::of(view, environment));
+        let mut all = known();
+        all.retain(|_, (version, _)| *version >= view.version());
+        all.insert(environment.clone(), (view.version(), kept.clone()));
+        kept
+    }
+
     /// Waits until this node can take events of clients.
     async fn ready(&self, deadline: Instant) -> Result<(), ExposureError> {
         let mut ready = self.ready.subscribe();
@@ -232,16 +263,18 @@ impl Collector {
     }
 
     /// Counts what was let in, whatever became of it.
-    pub fn count(&self, environment: &str, events: usize, now: Duration) {
-        self.with_rate(environment, |rate| rate.count(events.max(1), now));
+    pub fn count(&self, environment: &str, traffic: Traffic, events: usize, now: Duration) {
+        self.with_rate(environment, |rates| {
+            rates.count(traffic, events.max(1), now)
+        });
     }
 
-    fn with_rate<T>(&self, environment: &str, work: impl FnOnce(&mut Rate) -> T) -> T {
+    fn with_rate<T>(&self, environment: &str, work: impl FnOnce(&mut Rates) -> T) -> T {
         let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
         work(
             rates
                 .entry(environment.into())
-                .or_insert_with(|| Rate::new(self.rate)),
+                .or_insert_with(|| Rates::new(self.rate)),
         )
     }
 

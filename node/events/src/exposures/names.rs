@@ -88,17 +88,20 @@ pub fn missing_values<'a>(view: &Machine, events: impl Iterator<Item = &'a Event
     }))
 }
 
-/// Whether a stopped experiment still counts the outcomes with this name, although its metric was edited or deleted.
+/// Whether an experiment needs the outcomes with this name, although no metric reads them: as its activation, or
+/// because it has stopped, and its metric was edited or deleted since.
 pub(super) fn is_awaited(view: &Machine, environment: &EnvironmentKey, event: &str) -> bool {
     let experiments = view.objects(Kind::Experiment, Some(environment), None);
     // The first test saves parsing most of them.
-    let configs = experiments
-        .filter(|(_, object)| object.value.contains(event))
+    let quoted = serde_json::Value::from(event).to_string();
+    let mut configs = experiments
+        .filter(|(_, object)| object.value.contains(&quoted))
         .filter_map(|(_, object)| ExperimentConfig::parse(&object.value).ok());
-    let mut sums = configs
-        .flat_map(|config| config.phases)
-        .filter_map(|phase| phase.sums);
-    sums.any(|sums| sums.provisional_at_ms.is_some() && sums.reads(event))
+    configs.any(|config| {
+        let mut sums = config.phases.iter().filter_map(|phase| phase.sums.as_ref());
+        config.activation.as_deref() == Some(event)
+            || sums.any(|sums| sums.provisional_at_ms.is_some() && sums.reads(event))
+    })
 }
 
 /// Why an outcome that no metric reads is rejected.
@@ -114,7 +117,10 @@ pub(super) fn unknown_event(view: &Machine, name: &str) -> String {
 pub fn is_configured(view: &Machine, event: &Event) -> bool {
     match &event.body {
         Body::Outcome { metric, .. } => {
-            own_metric(view, metric).is_some() || needs_by_event(view).contains_key(metric.as_str())
+            let is_awaited = |environment| is_awaited(view, &environment, metric);
+            own_metric(view, metric).is_some()
+                || needs_by_event(view).contains_key(metric.as_str())
+                || event.environment.parse().is_ok_and(is_awaited)
         }
         Body::Exposure {
             flag,

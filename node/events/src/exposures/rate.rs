@@ -37,9 +37,61 @@ impl Rate {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    Live,
+    /// It can wait, and would take any rate that it gets.
+    Import,
+}
+
+/// The rate of an environment. Imports get what live uploads leave of it.
+#[derive(Debug)]
+pub struct Rates {
+    live: Rate,
+    all: Rate,
+}
+
+impl Rates {
+    pub fn new(per_second: u32) -> Self {
+        Self {
+            live: Rate::new(per_second),
+            all: Rate::new(per_second),
+        }
+    }
+
+    pub fn admit(&self, traffic: Traffic, now: Duration) -> Result<(), Duration> {
+        match traffic {
+            Traffic::Live => self.live.admit(now),
+            Traffic::Import => self.all.admit(now),
+        }
+    }
+
+    pub fn count(&mut self, traffic: Traffic, events: usize, now: Duration) {
+        self.all.count(events, now);
+        if traffic == Traffic::Live {
+            self.live.count(events, now);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_import_gets_only_what_live_uploads_leave() {
+        let mut rates = Rates::new(1_000);
+        let mut imported = 0;
+        for now in (0..100_000).step_by(10).map(Duration::from_millis) {
+            if rates.admit(Traffic::Import, now).is_ok() {
+                rates.count(Traffic::Import, 1_000, now);
+                imported += 1_000;
+            }
+            assert_eq!(rates.admit(Traffic::Live, now), Ok(()));
+            rates.count(Traffic::Live, 6, now);
+        }
+        assert!((39_000..=42_000).contains(&imported), "{imported}");
+    }
 
     #[test]
     fn what_gets_through_is_what_was_said() {

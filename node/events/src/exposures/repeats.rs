@@ -1,4 +1,4 @@
-//! Keeps one exposure per subject, in the environments that ask for it.
+//! Keeps one exposure per subject, unless the environment asks for all.
 //!
 //! The exposures that an analysis cannot tell apart get one id, so the store takes all but the first for duplicates.
 //! Storing a repeat never changes results, so an exposure keeps its own id wherever it could matter.
@@ -121,8 +121,8 @@ impl<'a> Repeats<'a> {
 }
 
 fn latest_phase(view: &Machine, environment: &str, experiment: &str) -> Option<PhaseStart> {
-    let (retention, _) = view.event_retention(environment)?;
-    if retention.repeats != Some(false) {
+    let (retention, _) = view.event_retention(environment).unwrap_or_default();
+    if retention.repeats == Some(true) {
         return None;
     }
     let object = ObjectId::experiment(environment.parse().ok()?, experiment);

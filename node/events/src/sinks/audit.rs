@@ -2,15 +2,16 @@
 //!
 //! A table can lose acknowledged rows: it is dropped or restored, or the address moves to a server that does not share it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pennon_analysis::sums::DAY_MS;
 use pennon_raft_store::exposures::{Checkpoint, Cursor};
 
-use super::clickhouse::RowCounts;
 use super::counts::Counts;
 use super::expected::Expected;
 use super::ledger::Ledger;
+use super::slot::{RowCounts, Rows, Slot};
 
 /// The bounds of the pause between two resends, which doubles. Servers that share no table would cause them for ever.
 const RESEND_PAUSE_MIN_MS: u64 = 30_000;
@@ -46,7 +47,7 @@ impl Audit {
         self.due_ms = now_ms + (100 * took.as_millis() as u64).clamp(10_000, 600_000);
     }
 
-    /// Acts on the table's counts of the days that are compared, when the sink has caught up.
+    /// Acts on the table's counts of the slots that are compared, when the sink has caught up.
     pub(super) fn on_counts(
         &mut self,
         ledger: Ledger<'_>,
@@ -55,12 +56,15 @@ impl Audit {
         now_ms: u64,
     ) {
         let mut expected = ledger.expected();
-        let lost = |expected: &Expected| expected.days.values().map(|day| day.lost).sum::<u64>();
+        let lost = |expected: &Expected| expected.slots.values().map(|day| day.lost).sum::<u64>();
         let lost_before = lost(&expected);
-        let mut missing = 0;
-        for (day, rows) in &held {
-            missing += self.settle(ledger, &mut expected, counts, *day, *rows);
+        let mut missing_rows = BTreeMap::<Rows, u64>::new();
+        for (slot, rows) in &held {
+            if let missing @ 1.. = self.settle(ledger, &mut expected, counts, slot, *rows) {
+                *missing_rows.entry(slot.rows.clone()).or_default() += missing;
+            }
         }
+        let missing = missing_rows.values().sum();
         if lost(&expected) > lost_before {
             let Ledger {
                 sink, environment, ..
@@ -77,11 +81,12 @@ impl Audit {
         ledger
             .lost_in_all()
             .set((ledger.lost_in_all().get() + lost(&expected)).saturating_sub(lost_before));
-        ledger.set_expected(&expected);
-        self.held = held;
         if missing == 0 || self.stage != Stage::Complete {
             ledger.missing().set(missing);
+            expected.missing = missing_rows;
         }
+        ledger.set_expected(&expected);
+        self.held = held;
         self.stage = match self.stage {
             _ if missing == 0 => Stage::Complete,
             Stage::Suspect if now_ms >= self.resend_from_ms => {
@@ -95,24 +100,24 @@ impl Audit {
         };
     }
 
-    /// Updates what is expected of a day for which the table has `held` rows, and returns how many are missing.
+    /// Updates what is expected of a slot for which the table has `held` rows, and returns how many are missing.
     fn settle(
         &self,
         ledger: Ledger<'_>,
         expected: &mut Expected,
         counts: &Counts,
-        number: u64,
+        slot: &Slot,
         held: u64,
     ) -> u64 {
-        let absent = expected.required(number, counts).saturating_sub(held);
-        let retained = counts.retained(number);
-        if absent == 0 && held == 0 && !expected.days.contains_key(&number) {
+        let absent = expected.required(slot, counts).saturating_sub(held);
+        let retained = counts.retained(slot);
+        if absent == 0 && held == 0 && !expected.slots.contains_key(slot) {
             return 0;
         }
-        let day = expected.day(number, counts);
+        let day = expected.entry(slot.clone(), counts);
         if absent == 0 {
             // Rows that the nodes never counted would hide as many lost ones. A former leader's last batch looks the same once.
-            let lasting = held.min(self.held.get(&number).copied().unwrap_or(0));
+            let lasting = held.min(self.held.get(slot).copied().unwrap_or(0));
             day.rows = day.rows.min(held + day.lost).max(lasting);
             day.lost = day.lost.min(day.rows.saturating_sub(held));
             day.erased = counts.erased;
@@ -123,7 +128,7 @@ impl Audit {
         }
         let missing = retained.saturating_sub(held);
         let usage = ledger.store.usage(ledger.environment);
-        if absent > missing && usage.evicted > 0 && usage.evicted_until_ms / DAY_MS >= number {
+        if absent > missing && usage.evicted > 0 && usage.evicted_until_ms / DAY_MS >= slot.day {
             day.lost += absent - missing;
             day.lost_until_ms = usage.evicted_until_ms;
         } else {
@@ -166,7 +171,7 @@ mod tests {
     use pennon_raft_store::exposures::Exposures;
 
     use super::*;
-    use crate::sinks::testing::{TIME_MS, add, evict_all, ledger, outcomes, store};
+    use crate::sinks::testing::{TIME_MS, add, evict_all, ledger, outcomes, purchases, store};
 
     const DAY: u64 = TIME_MS / DAY_MS;
 
@@ -186,8 +191,9 @@ mod tests {
                 evict_all(&store);
             }
             let counts = Counts {
-                retained: [(DAY, 10 - evicted)].into(),
-                added: [(DAY, 10)].into(),
+                retained: [(purchases(DAY), 10 - evicted)].into(),
+                added: [(purchases(DAY), 10)].into(),
+                may_store_names: true,
                 ..Counts::default()
             };
             let mut expected = Expected::default();
@@ -205,7 +211,7 @@ mod tests {
         fn audit(&mut self, rows: u64) -> (u64, u64, u64) {
             self.now_ms += 10_000;
             // A surplus on another day must hide nothing.
-            let held = [(DAY, rows), (DAY - 1, 99)];
+            let held = [(purchases(DAY), rows), (purchases(DAY - 1), 99)];
             let ledger = ledger(&self.store);
             self.audit
                 .on_counts(ledger, &self.counts, held.into(), self.now_ms);

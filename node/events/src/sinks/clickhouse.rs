@@ -1,8 +1,10 @@
 //! ClickHouse over HTTP, as a sink and as a backend for results. The SQL runs on versions from 18.16 on.
 
+mod filters;
 mod results;
 mod select;
 mod server;
+mod tally;
 #[cfg(test)]
 mod tests;
 
@@ -10,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +22,11 @@ use pennon_analysis::sums::DAY_MS;
 use pennon_cluster::outbound::{self, Sender};
 use pennon_raft_store::exposures::{Body, Event};
 use serde::Deserialize;
+use tokio::time::Instant;
 
+pub(super) use self::results::SumsRequest;
 use super::SinkError;
+use super::slot::{RowCounts, Rows, Slot};
 
 const KILL_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_LEN_MAX: usize = 64 << 20;
@@ -49,9 +54,6 @@ const PARTITION_MS: u64 = 30 * DAY_MS;
 const PARTITIONS_MAX: u64 = 64;
 /// ClickHouse's default limit for a statement, apart from the rows of an insert.
 const STATEMENT_LEN_MAX: usize = 256 << 10;
-
-/// By day, how many rows a table has.
-pub(super) type RowCounts = BTreeMap<u64, u64>;
 
 #[derive(Debug, thiserror::Error)]
 #[error("ClickHouse returned {status}: {text}")]
@@ -96,6 +98,8 @@ pub(super) struct ClickHouse {
     /// What the server said when the table was last prepared.
     has_replicated_database: AtomicBool,
     knows_deduplicate_insert: AtomicBool,
+    /// The `max_execution_time` of the user's profile, or 0.
+    profile_seconds_max: AtomicU64,
 }
 
 impl Config {
@@ -142,6 +146,7 @@ impl Config {
             has_warned: AtomicBool::new(false),
             has_replicated_database: AtomicBool::new(false),
             knows_deduplicate_insert: AtomicBool::new(false),
+            profile_seconds_max: AtomicU64::new(0),
             config: self,
         })
     }
@@ -150,8 +155,25 @@ impl Config {
 impl ClickHouse {
     /// Runs a statement, and creates the table if the server that answers lacks it.
     async fn execute(&self, sql: String) -> Result<String, SinkError> {
+        self.execute_with(sql, "").await
+    }
+
+    /// Runs a query that the server ends at the deadline. A `KILL QUERY` can reach another replica than the query did.
+    async fn query(&self, sql: String, deadline: Instant) -> Result<String, SinkError> {
+        let left = deadline.saturating_duration_since(Instant::now());
+        // 0 would mean no limit.
+        let seconds = left.as_secs() + 1;
+        let seconds = match self.profile_seconds_max.load(Ordering::Relaxed) {
+            0 => seconds,
+            seconds_max => seconds.min(seconds_max),
+        };
+        let settings = format!("&max_execution_time={seconds}");
+        self.execute_with(sql, &settings).await
+    }
+
+    async fn execute_with(&self, sql: String, settings: &str) -> Result<String, SinkError> {
         let sql = Bytes::from(sql);
-        match self.post(sql.clone()).await {
+        match self.post_with(sql.clone(), settings).await {
             Err(why) if why.downcast_ref().is_some_and(Refusal::is_unknown_table) => {
                 tracing::warn!(
                     table = self.table,
@@ -159,7 +181,7 @@ impl ClickHouse {
                 );
                 self.is_prepared.store(false, Ordering::Relaxed);
                 self.post(self.create_statement().into()).await?;
-                self.post(sql).await
+                self.post_with(sql, settings).await
             }
             // Another server answers now, or this one was replaced. The next attempt asks what it knows.
             Err(why) if why.downcast_ref().is_some_and(Refusal::is_unknown_setting) => {
@@ -211,11 +233,16 @@ impl ClickHouse {
     }
 
     async fn post(&self, sql: Bytes) -> Result<String, SinkError> {
+        self.post_with(sql, "").await
+    }
+
+    /// `settings` continue the query string.
+    async fn post_with(&self, sql: Bytes, settings: &str) -> Result<String, SinkError> {
         let mut running = RunningQuery {
             server: self,
             id: None,
         };
-        let mut parameters = String::new();
+        let mut parameters = settings.to_owned();
         // From version 26.2 on, `insert_deduplicate` has no effect.
         if sql.starts_with(b"INSERT") && self.knows_deduplicate_insert.load(Ordering::Relaxed) {
             parameters += "&deduplicate_insert=disable";
@@ -287,31 +314,29 @@ impl ClickHouse {
         self.post("SELECT 1".into()).await.map(drop)
     }
 
-    /// Counts an environment's rows of some days; `None` if the table still has the columns of 0.2.0, and so merges distinct outcomes.
+    /// Counts an environment's rows of some days by name; `None` if the table still has the columns of 0.2.0, and so merges distinct outcomes.
     pub(super) async fn row_counts(
         &self,
         environment: &str,
         epoch: u64,
         days: &BTreeSet<u64>,
         erased: &Erased,
+        deadline: Instant,
     ) -> Result<Option<RowCounts>, SinkError> {
         if self.prepare().await?.is_some() {
             return Ok(None);
         }
         let sql = format!(
-            "{} FORMAT TabSeparated",
-            counts_by_day(
-                &self.table,
-                environment,
-                Some(epoch),
-                days.iter().copied(),
-                erased
-            )
+            "SELECT day, hex(experiment), hex(metric), rows FROM (
+               SELECT intDiv(time_ms, {DAY_MS}) AS day, experiment, metric, count() AS rows
+               FROM {} FINAL WHERE {} GROUP BY day, experiment, metric) FORMAT TabSeparated",
+            self.table,
+            is_counted(environment, Some(epoch), &runs(days), erased)
         );
-        let mut counts = RowCounts::from_iter(days.iter().map(|day| (*day, 0)));
-        for line in self.execute(sql).await?.lines() {
-            let (day, rows) = line.split_once('\t').ok_or_else(|| unexpected(line))?;
-            counts.insert(day.parse()?, rows.parse()?);
+        let mut counts = RowCounts::new();
+        for line in self.query(sql, deadline).await?.lines() {
+            let (slot, rows) = read_count(line).ok_or_else(|| unexpected(line))?;
+            counts.insert(slot, rows);
         }
         Ok(Some(counts))
     }
@@ -436,21 +461,22 @@ fn is_not_erased(erased: &Erased, since_ms: u64) -> String {
     }
 }
 
-/// A query for the number of rows of each day. `days` ascend, and are not empty.
-fn counts_by_day(
-    table: &str,
-    environment: &str,
-    epoch: Option<u64>,
-    days: impl Iterator<Item = u64>,
-    erased: &Erased,
-) -> String {
-    let days = Vec::from_iter(days);
+/// The runs of consecutive days.
+fn runs(days: &BTreeSet<u64>) -> Vec<Range<u64>> {
+    let days = Vec::from_iter(days.iter().copied());
     let runs = days.chunk_by(|day, next| day + 1 == *next);
-    let ranges = Vec::from_iter(runs.map(|run| run[0]..run[0] + run.len() as u64));
-    format!(
-        "SELECT intDiv(time_ms, {DAY_MS}) AS day, count() AS rows FROM {table} FINAL WHERE {} GROUP BY day",
-        is_counted(environment, epoch, &ranges, erased)
-    )
+    runs.map(|run| run[0]..run[0] + run.len() as u64).collect()
+}
+
+fn read_count(line: &str) -> Option<(Slot, u64)> {
+    let mut fields = line.split('\t');
+    let day = fields.next()?.parse().ok()?;
+    let experiment = from_hex(fields.next()?)?;
+    let rows = match from_hex(fields.next()?)? {
+        metric if metric.is_empty() => Rows::Exposures(experiment.into()),
+        metric => Rows::Outcomes(metric.into()),
+    };
+    Some((Slot { day, rows }, fields.next()?.parse().ok()?))
 }
 
 fn unexpected(line: &str) -> SinkError {

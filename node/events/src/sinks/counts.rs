@@ -1,4 +1,4 @@
-//! Counts the events that this node retains, by day.
+//! Counts the events that this node retains, by day and name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,23 +9,32 @@ use pennon_analysis::sums::DAY_MS;
 use pennon_raft_store::exposures::{Body, Exposures, Select};
 use smol_str::SmolStr;
 
+use super::slot::{Rows, Slot};
+
 /// Erased events are not counted. A corrected time moves an event to another day, so a number can be negative.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts {
-    pub(super) retained: BTreeMap<u64, i64>,
+    pub(super) retained: BTreeMap<Slot, i64>,
     /// Those that have arrived since the previous count. Empty at the first one.
-    pub(super) added: BTreeMap<u64, i64>,
+    pub(super) added: BTreeMap<Slot, i64>,
     /// By experiment, the time of its earliest exposure.
     pub(super) first_ms: BTreeMap<SmolStr, u64>,
     /// The version of the latest erasure.
     pub(super) erased: u64,
+    /// Whether every member keeps the counts of names when it leads.
+    pub(super) may_store_names: bool,
 }
 
 impl Counts {
-    pub(super) fn retained(&self, day: u64) -> u64 {
-        self.retained
-            .get(&day)
-            .map_or(0, |count| count.max(&0).unsigned_abs())
+    pub(super) fn retained(&self, slot: &Slot) -> u64 {
+        let count = match slot.rows {
+            Rows::All => {
+                let names = self.retained.range(Slot::of_days(slot.day..slot.day + 1));
+                names.map(|(_, count)| count).sum()
+            }
+            _ => self.retained.get(slot).copied().unwrap_or(0),
+        };
+        count.max(0).unsigned_abs()
     }
 }
 
@@ -77,10 +86,20 @@ impl Counter {
                 if erased.hides(event.subject_key, time_ms) {
                     continue;
                 }
-                *counts.retained.entry(time_ms / DAY_MS).or_default() += change;
+                let rows = match event.body {
+                    Body::Exposure { experiment, .. } => {
+                        Rows::Exposures(experiment.unwrap_or_default().into())
+                    }
+                    Body::Outcome { metric, .. } => Rows::Outcomes(metric.into()),
+                };
+                let slot = Slot {
+                    day: time_ms / DAY_MS,
+                    rows,
+                };
                 if number >= new_from {
-                    *counts.added.entry(time_ms / DAY_MS).or_default() += change;
+                    *counts.added.entry(slot.clone()).or_default() += change;
                 }
+                *counts.retained.entry(slot).or_default() += change;
                 if let (
                     Body::Exposure {
                         experiment: Some(key),
@@ -109,7 +128,7 @@ mod tests {
     use pennon_raft_store::values::Erasure;
 
     use super::*;
-    use crate::sinks::testing::{ENVIRONMENT, TIME_MS, add, evict_all, outcomes, store};
+    use crate::sinks::testing::{ENVIRONMENT, TIME_MS, add, evict_all, outcomes, purchases, store};
 
     const DAY: u64 = TIME_MS / DAY_MS;
 
@@ -121,7 +140,8 @@ mod tests {
             let counts = counter
                 .count(&store, ENVIRONMENT, end, &Erased::default())
                 .unwrap();
-            (counts.retained(DAY), counts.added.get(&DAY).copied())
+            let added = counts.added.values().copied().reduce(|sum, one| sum + one);
+            (counts.retained(&Slot::whole(DAY)), added)
         };
         add(&store, outcomes(0..3));
         let middle = store.end();
@@ -144,7 +164,10 @@ mod tests {
         let counts = Counter::default()
             .count(&store, ENVIRONMENT, 2, &Erased::default())
             .unwrap();
-        assert_eq!([DAY - 1, DAY].map(|day| counts.retained(day)), [1, 0]);
+        assert_eq!(
+            [DAY - 1, DAY].map(|day| counts.retained(&purchases(day))),
+            [1, 0]
+        );
     }
 
     #[test]
@@ -161,7 +184,7 @@ mod tests {
                 counter
                     .count(&store, ENVIRONMENT, 3, &erased)
                     .unwrap()
-                    .retained(DAY),
+                    .retained(&purchases(DAY)),
                 retained
             );
         }

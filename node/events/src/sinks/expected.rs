@@ -1,6 +1,6 @@
-//! How many rows a ClickHouse table should have for each day. It does no IO.
+//! How many rows a ClickHouse table should have for each day and name. It does no IO.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use pennon_analysis::query::Query;
@@ -11,21 +11,74 @@ use pennon_raft_store::values::{ExperimentConfig, StoredValue};
 use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
+use super::coverage::Coverage;
+use super::slot::{RowCounts, Rows, Slot};
 
-/// The latest days are always compared, so that a dropped table is noticed without an experiment.
-const RECENT_DAYS: u64 = 2;
-/// Other days are remembered for so long, in case an experiment looks back to them.
+/// Days that are not compared are remembered for so long, in case an experiment looks back to them.
 const REMEMBERED_DAYS: u64 = 100;
 /// How many evicted rows of a day an erasure can account for. The nodes cannot count them.
 const ERASED_ROWS_MAX: u64 = 10_000;
 
 /// Every number is a lower bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredExpected", into = "StoredExpected")]
 pub(super) struct Expected {
-    /// By the number of days since 1970.
-    pub(super) days: BTreeMap<u64, Day>,
+    /// A day has either one slot for all its rows, or one for each name.
+    pub(super) slots: BTreeMap<Slot, Day>,
     /// By experiment, the time of its earliest exposure.
     first_ms: BTreeMap<String, u64>,
+    /// The rows that the table lacked at the last audit, and that are sent again.
+    pub(super) missing: BTreeMap<Rows, u64>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct StoredExpected {
+    days: BTreeMap<u64, Day>,
+    first_ms: BTreeMap<String, u64>,
+    /// By name and day. Nodes exchange this often, so the numbers of a [`Day`] are without the zeros at their end.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    names: BTreeMap<Rows, BTreeMap<u64, Vec<u64>>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    missing: BTreeMap<Rows, u64>,
+}
+
+impl From<StoredExpected> for Expected {
+    fn from(stored: StoredExpected) -> Self {
+        let whole = stored.days.into_iter();
+        let mut slots = BTreeMap::from_iter(whole.map(|(day, counts)| (Slot::whole(day), counts)));
+        for (rows, days) in stored.names {
+            for (day, numbers) in days {
+                let all: [u64; 4] = std::array::from_fn(|at| numbers.get(at).copied().unwrap_or(0));
+                let rows = rows.clone();
+                slots.insert(Slot { day, rows }, all.into());
+            }
+        }
+        Self {
+            slots,
+            first_ms: stored.first_ms,
+            missing: stored.missing,
+        }
+    }
+}
+
+impl From<Expected> for StoredExpected {
+    fn from(expected: Expected) -> Self {
+        let mut stored = Self {
+            first_ms: expected.first_ms,
+            missing: expected.missing,
+            ..Self::default()
+        };
+        for (Slot { day, rows }, counts) in expected.slots {
+            if rows == Rows::All {
+                stored.days.insert(day, counts);
+                continue;
+            }
+            let mut numbers = Vec::from(<[u64; 4]>::from(counts));
+            while numbers.pop_if(|number| *number == 0).is_some() {}
+            stored.names.entry(rows).or_default().insert(day, numbers);
+        }
+        stored
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,18 +114,35 @@ impl From<Day> for [u64; 4] {
 impl Expected {
     /// Takes in what the nodes have counted.
     pub(super) fn add(&mut self, counts: &Counts) {
-        for (day, added) in &counts.added {
-            let day = self.day(*day, counts);
+        for (counted, added) in &counts.added {
+            let slot = self.slot_for(counted, counts);
+            let day = self.entry(slot, counts);
             day.rows = day.rows.saturating_add_signed(*added);
         }
         self.raise_to(counts);
     }
 
+    /// The slot that has the rows of a day and name.
+    fn slot_for(&self, counted: &Slot, counts: &Counts) -> Slot {
+        let whole = Slot::whole(counted.day);
+        if counts.may_store_names && !self.slots.contains_key(&whole) {
+            return counted.clone();
+        }
+        whole
+    }
+
     /// Raises the numbers to those of the events that the nodes retain.
     pub(super) fn raise_to(&mut self, counts: &Counts) {
-        for number in counts.retained.keys() {
-            let day = self.day(*number, counts);
-            day.rows = day.rows.max(counts.retained(*number) + day.lost);
+        // A whole day whose events are all retained can be counted again by name.
+        if counts.may_store_names {
+            self.slots
+                .retain(|slot, day| slot.rows != Rows::All || day.rows > counts.retained(slot));
+        }
+        for counted in counts.retained.keys() {
+            let slot = self.slot_for(counted, counts);
+            let retained = counts.retained(&slot);
+            let day = self.entry(slot, counts);
+            day.rows = day.rows.max(retained + day.lost);
         }
         for (experiment, time_ms) in &counts.first_ms {
             let first_ms = self
@@ -83,17 +153,17 @@ impl Expected {
         }
     }
 
-    pub(super) fn day(&mut self, number: u64, counts: &Counts) -> &mut Day {
+    pub(super) fn entry(&mut self, slot: Slot, counts: &Counts) -> &mut Day {
         let new = Day {
             erased: counts.erased,
             ..Day::default()
         };
-        self.days.entry(number).or_insert(new)
+        self.slots.entry(slot).or_insert(new)
     }
 
-    /// How many rows of a day the table must have.
-    pub(super) fn required(&self, number: u64, counts: &Counts) -> u64 {
-        let day = self.days.get(&number).copied().unwrap_or_default();
+    /// How many rows of a slot the table must have.
+    pub(super) fn required(&self, slot: &Slot, counts: &Counts) -> u64 {
+        let day = self.slots.get(slot).copied().unwrap_or_default();
         let erased = if day.erased == counts.erased {
             0
         } else {
@@ -101,7 +171,7 @@ impl Expected {
         };
         day.rows
             .saturating_sub(day.lost + erased)
-            .max(counts.retained(number))
+            .max(counts.retained(slot))
     }
 
     /// The times of the events that a phase needs.
@@ -114,16 +184,37 @@ impl Expected {
         query.needs(first_ms.copied())
     }
 
-    /// The days that are compared: the latest ones, and those that a phase without final results needs. Forgets old ones.
-    pub(super) fn cover(&mut self, queries: &[Query], now_ms: u64) -> BTreeSet<u64> {
+    /// The slots with the events that a phase needs.
+    pub(super) fn needed_by<'a>(
+        &'a self,
+        query: &'a Query,
+    ) -> impl Iterator<Item = (&'a Slot, &'a Day)> {
+        let events = query.events();
+        let slots = self.slots.range(Slot::of_days(days(self.needed_ms(query))));
+        slots.filter(move |(slot, _)| slot.rows.are_read_by(query, &events))
+    }
+
+    /// Turns a table's counts by day and name into those of the slots that are compared.
+    pub(super) fn compared(
+        &self,
+        counted: &RowCounts,
+        coverage: &Coverage<'_>,
+        counts: &Counts,
+    ) -> RowCounts {
+        let mut held = RowCounts::from_iter(self.slots.keys().map(|slot| (slot.clone(), 0)));
+        for (slot, rows) in counted {
+            *held.entry(self.slot_for(slot, counts)).or_default() += rows;
+        }
+        held.retain(|slot, _| coverage.has(slot));
+        held
+    }
+
+    pub(super) fn forget_old(&mut self, coverage: &Coverage<'_>, queries: &[Query], now_ms: u64) {
         let today = now_ms / DAY_MS;
-        let mut covered = BTreeSet::from_iter((today + 1).saturating_sub(RECENT_DAYS)..=today);
-        covered.extend(queries.iter().flat_map(|query| days(self.needed_ms(query))));
-        self.days
-            .retain(|day, _| day + REMEMBERED_DAYS > today || covered.contains(day));
+        self.slots
+            .retain(|slot, _| slot.day + REMEMBERED_DAYS > today || coverage.has(slot));
         self.first_ms
             .retain(|key, _| queries.iter().any(|query| query.experiment == *key));
-        covered
     }
 }
 
@@ -152,22 +243,29 @@ pub(super) fn open_phases(view: &Machine, environment: &str, now_ms: u64) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::testing::{TIME_MS, query};
+    use crate::sinks::testing::{TIME_MS, purchases, query};
 
     const TODAY: u64 = TIME_MS / DAY_MS;
 
+    fn counts(retained: &[(Slot, i64)], may_store_names: bool) -> Counts {
+        Counts {
+            retained: retained.iter().cloned().collect(),
+            may_store_names,
+            ..Counts::default()
+        }
+    }
+
     #[test]
-    fn only_the_latest_days_and_those_of_phases_are_compared() {
-        let mut expected = Expected::default();
-        assert_eq!(
-            Vec::from_iter(expected.cover(&[], TIME_MS)),
-            [TODAY - 1, TODAY]
-        );
-        let phase = query(TIME_MS - 3 * DAY_MS);
-        assert_eq!(
-            expected.cover(&[phase], TIME_MS).first(),
-            Some(&(TODAY - 3))
-        );
+    fn a_day_from_below_the_level_is_split_by_name_only_while_all_its_events_are_retained() {
+        for (retained, slot) in [(5, purchases(TODAY)), (4, Slot::whole(TODAY))] {
+            let mut expected = Expected::default();
+            expected.add(&counts(&[(purchases(TODAY), 5)], false));
+            assert_eq!(Vec::from_iter(expected.slots.keys()), [&Slot::whole(TODAY)]);
+            let later = counts(&[(purchases(TODAY), retained)], true);
+            expected.add(&later);
+            assert_eq!(Vec::from_iter(expected.slots.keys()), [&slot]);
+            assert_eq!(expected.required(&slot, &later), 5);
+        }
     }
 
     #[test]
@@ -188,13 +286,18 @@ mod tests {
     #[test]
     fn old_days_are_forgotten() {
         let mut expected = Expected::default();
-        let retained = [(TODAY - 400, 5), (TODAY - 50, 5)].into();
-        expected.add(&Counts {
-            retained,
-            ..Counts::default()
-        });
-        expected.cover(&[], TIME_MS);
-        assert_eq!(Vec::from_iter(expected.days.into_keys()), [TODAY - 50]);
+        let [old, recent] = [400, 50].map(|age| purchases(TODAY - age));
+        expected.add(&counts(&[(old, 5), (recent.clone(), 5)], true));
+        expected.forget_old(&Coverage::new(&expected, &[], TIME_MS), &[], TIME_MS);
+        assert_eq!(Vec::from_iter(expected.slots.into_keys()), [recent]);
+    }
+
+    #[test]
+    fn the_stored_form_of_names_is_frozen() {
+        let text = r#"{"days":{},"first_ms":{},"names":{"exposure ":{"7":[1,0,0,9]},"outcome buy":{"7":[10]}},"missing":{"all":2}}"#;
+        let expected: Expected = serde_json::from_str(text).unwrap();
+        assert_eq!(expected.slots[&purchases(7)], Day::from([10, 0, 0, 0]));
+        assert_eq!(serde_json::to_string(&expected).unwrap(), text);
     }
 
     #[test]
@@ -202,7 +305,7 @@ mod tests {
         let text = r#"{"days":{"19675":[10,4,999,7]},"first_ms":{"test":5}}"#;
         let expected: Expected = serde_json::from_str(text).unwrap();
         assert_eq!(
-            expected.days[&19_675],
+            expected.slots[&Slot::whole(19_675)],
             Day {
                 rows: 10,
                 lost: 4,

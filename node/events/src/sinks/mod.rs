@@ -8,12 +8,14 @@ mod audit;
 mod clickhouse;
 pub mod config;
 mod counts;
+mod coverage;
 mod delivery;
 mod expected;
 mod file;
 #[cfg(any(test, feature = "kafka"))]
 mod kafka;
 mod ledger;
+mod slot;
 mod sums;
 #[cfg(test)]
 mod testing;
@@ -27,6 +29,7 @@ use pennon_analysis::erased::Erased;
 use pennon_client::api;
 use pennon_cluster::outbound::{OutboundError as SinkError, attempt};
 use pennon_raft_store::exposures::{Checkpoint, Event, Exposures, LossCause};
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::raft::Role;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -34,6 +37,7 @@ use tokio::time::{Instant, sleep};
 use self::audit::Audit;
 use self::clickhouse::ClickHouse;
 use self::counts::{Counter, Counts};
+use self::coverage::Coverage;
 use self::delivery::Delivery;
 use self::ledger::Ledger;
 use crate::exposures::json;
@@ -261,7 +265,10 @@ impl Sinks {
         let count = move || (taken.count(&store, &environment, end, &erased), taken);
         let (counts, taken) = self.sharing.blocking.run(count).await?;
         *counter = taken;
-        Ok(counts?)
+        Ok(Counts {
+            may_store_names: self.sharing.raft.view().level() >= FEATURE_LEVEL,
+            ..counts?
+        })
     }
 
     async fn audit(
@@ -279,23 +286,33 @@ impl Sinks {
         let mut expected = ledger.expected();
         expected.raise_to(counts);
         let phases = expected::open_phases(&self.sharing.raft.view(), environment, now_ms);
-        let days = expected.cover(&phases, now_ms);
+        let coverage = Coverage::new(&expected, &phases, now_ms);
+        expected.forget_old(&coverage, &phases, now_ms);
+        let days = coverage.days();
         let epoch = auditor.epoch;
-        let Some(mut held) = server.row_counts(environment, epoch, &days, erased).await? else {
+        let deadline = Instant::now() + ATTEMPT_MAX;
+        let count = || async {
+            let counted = server
+                .row_counts(environment, epoch, &days, erased, deadline)
+                .await?;
+            Ok::<_, SinkError>(
+                counted.map(|counted| expected.compared(&counted, &coverage, counts)),
+            )
+        };
+        let Some(mut held) = count().await? else {
             return Ok(());
         };
         // The last batch has just been sent, so a replica may not have it yet.
         for _ in 0..RECOUNTS {
             if held
                 .iter()
-                .all(|(day, rows)| *rows >= expected.required(*day, counts))
+                .all(|(slot, rows)| *rows >= expected.required(slot, counts))
             {
                 break;
             }
             sleep(PAUSE).await;
             auditor.waited += PAUSE;
-            let again = server.row_counts(environment, epoch, &days, erased).await?;
-            held = again.unwrap_or(held);
+            held = count().await?.unwrap_or(held);
         }
         if ledger.store.epoch(environment) == epoch {
             ledger.set_expected(&expected);

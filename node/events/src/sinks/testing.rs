@@ -12,6 +12,7 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase};
 
 use super::ledger::Ledger;
+use super::slot::{Rows, Slot};
 
 pub(super) const ENVIRONMENT: &str = "production";
 pub(super) const TIME_MS: u64 = 1_700_000_000_000;
@@ -58,6 +59,12 @@ fn event(id: &str, body: Body) -> Event {
         corrects: None,
         body,
     }
+}
+
+/// The slot of a day's [`outcomes`].
+pub(super) fn purchases(day: u64) -> Slot {
+    let rows = Rows::Outcomes("buy".into());
+    Slot { day, rows }
 }
 
 /// Outcomes of the metric `buy`, with these numbers as their ids.

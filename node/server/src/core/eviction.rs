@@ -1,14 +1,14 @@
 //! Forecasts whether retention will evict the events of an experiment, and what the guards of rollouts add to that.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pennon_analysis::query::{self, AUTO_MAX_MS};
 use pennon_analysis::sums::DAY_MS;
 use pennon_cluster::clock::Clock;
 use pennon_editing::{managed, stored};
-use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, EnvironmentKey};
 use pennon_events::exposures::forecast::{Forecast, GuardLoad};
 use pennon_fleet::usage::Selection;
 use pennon_raft_store::command::{Kind, ObjectId};
@@ -68,6 +68,30 @@ impl Core {
         Some(Code::ShortRetention.warning(format!("at the current rate, {why}")))
     }
 
+    /// By flag, the evaluations of all services during the last day.
+    pub(crate) async fn reads_per_second(
+        &self,
+        environment: &EnvironmentKey,
+        flags: BTreeSet<String>,
+    ) -> BTreeMap<String, f64> {
+        let now_ms = self.sharing.time_ms();
+        let selection = Selection {
+            flags: Some(flags.clone()),
+            ..Selection::since(now_ms.saturating_sub(DAY_MS))
+        };
+        let usage = self.usage.gather(environment, selection, GATHER_MAX).await;
+        let rates = flags.into_iter().map(|flag| {
+            let services = usage.summary.readers(&flag).into_values();
+            let rates = services.map(|total| {
+                let span_ms = now_ms.saturating_sub(total.first_ms).max(SPAN_MIN_MS);
+                per_second(total.count, span_ms)
+            });
+            let rate = rates.sum();
+            (flag, rate)
+        });
+        rates.collect()
+    }
+
     /// Warns of each experiment that needs a higher limit if this rollout of a policy starts.
     pub(crate) async fn evictions_by(&self, policy: &ObjectId, ramp: &Ramp) -> Vec<Warning> {
         let view = self.view();
@@ -89,28 +113,15 @@ impl Core {
         let now_ms = self.sharing.time_ms();
         let mut flags = BTreeSet::from([policy.key().to_owned()]);
         flags.extend(running.iter().map(|(_, config, _)| config.flag.clone()));
-        let selection = Selection {
-            flags: Some(flags),
-            ..Selection::since(now_ms.saturating_sub(DAY_MS))
-        };
-        let usage = self.usage.gather(environment, selection, GATHER_MAX).await;
-        let reads = |flag: &str| {
-            let services = usage.summary.readers(flag).into_values();
-            let rates = services.map(|total| {
-                per_second(
-                    total.count,
-                    now_ms.saturating_sub(total.first_ms).max(SPAN_MIN_MS),
-                )
-            });
-            rates.sum::<f64>()
-        };
+        let rates = self.reads_per_second(environment, flags).await;
+        let reads = |flag: &str| rates.get(flag).copied().unwrap_or_default();
         let (retention, _) = view
             .event_retention(environment.as_str())
             .unwrap_or_default();
         // Without repeats, an experiment stores a subject once, but a guard stores it again each day.
         let span_max_ms = match retention.repeats {
-            Some(false) => DAY_MS,
-            _ => u64::MAX,
+            Some(true) => u64::MAX,
+            _ => DAY_MS,
         };
 
         let mut warnings = Vec::new();

@@ -41,6 +41,7 @@ use crate::webhook_queues::WebhookQueues;
 
 mod eviction;
 mod experiment_health;
+pub(crate) mod guard_readings;
 pub(crate) mod losses;
 mod lost_kill_switches;
 mod peer_handler;
@@ -77,6 +78,7 @@ pub struct Core {
     pub(crate) webhook_queues: Arc<WebhookQueues>,
     pub(crate) indexes: Arc<tokio::sync::Mutex<Indexes>>,
     pub(crate) results: results_cache::ResultsCache<results_job::JobOutcome>,
+    pub(crate) guard_readings: guard_readings::GuardReadings,
     /// Cancelled when the node drains: open streams say goodbye, readiness goes red.
     pub(crate) draining: CancellationToken,
     /// The first thing that this node found wrong with itself (I4).

@@ -18,6 +18,7 @@ use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
 
 use super::Core;
+use super::guard_readings::GuardReadingsCall;
 use crate::webhook_queues::WebhookQueueCall;
 
 /// The longest that a member waits for another.
@@ -61,6 +62,7 @@ impl Handler for Core {
             RosterCall => roster,
             ProcessReadsCall => process_reads,
             WebhookQueueCall => webhook_queue,
+            GuardReadingsCall => guard_readings,
         }
     }
 
@@ -273,6 +275,10 @@ async fn process_reads(core: &Core, call: ProcessReadsCall) -> Served<ProcessRea
 async fn webhook_queue(core: &Core, call: WebhookQueueCall) -> Served<WebhookQueueCall> {
     let response = core.webhook_queues.serve(&call.json).await;
     response.map_err(bad_request)
+}
+
+async fn guard_readings(core: &Core, call: GuardReadingsCall) -> Served<GuardReadingsCall> {
+    Ok(core.published_readings(&call))
 }
 
 /// What a leader does with a forwarded write.

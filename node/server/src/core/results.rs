@@ -3,18 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_analysis::audience::Audience;
+use pennon_analysis::early;
 use pennon_analysis::erased::Erased;
 use pennon_analysis::index::Index;
 use pennon_analysis::local;
-use pennon_analysis::query::{self, Query, Selection, final_ms};
-use pennon_analysis::report::Report;
-use pennon_analysis::sums::{Summed, is_after_eviction, time};
+use pennon_analysis::query::{self, Query, Selection, Silences, final_ms};
+use pennon_analysis::report::{Correction, Report};
+use pennon_analysis::sums::{Summed, is_after_eviction, subjects, time};
 use pennon_client::api::ExperimentResults;
 use pennon_events::exposures::ExposureError;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, PhaseSums};
+use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase};
 use tokio::time::Instant;
 
 use super::Core;
@@ -111,10 +113,11 @@ impl Core {
     pub(crate) async fn clickhouse_sums(
         &self,
         query: &Query,
+        silences: &Silences,
         deadline: Instant,
     ) -> Result<Summed, SumsError> {
         let store = self.exposures().store()?;
-        let summed = self.sinks.sums(&store, query, deadline).await;
+        let summed = self.sinks.sums(&store, query, silences, deadline).await;
         summed
             .ok_or(SumsError::NoClickHouse)?
             .map_err(SumsError::ClickHouse)
@@ -128,28 +131,29 @@ impl Core {
         deadline: Instant,
     ) -> Result<(Backend, Summed), SumsError> {
         if backend == Some(Backend::ClickHouse) {
-            let mut summed = self.clickhouse_sums(&query, deadline).await?;
             // Only a node's own events show a stalled import. ClickHouse must stay usable if they cannot be read.
-            match self.local_sums(query).await {
-                Ok(local) => summed.arrivals = local.arrivals,
-                Err(why) => summed.sums.incomplete.push(format!(
+            let (local, failure) = match self.local_sums(query.clone()).await {
+                Ok(local) => (local, None),
+                Err(why) => (Summed::default(), Some(why)),
+            };
+            let summed = self.clickhouse_sums(&query, &local.arrivals.silences, deadline);
+            let mut summed = summed.await?.with_findings_of(local);
+            if let Some(why) = failure {
+                summed.sums.incomplete.push(format!(
                     "outcomes may have stopped arriving; \
                      this node cannot read its events to check: {why}"
-                )),
+                ));
             }
             return Ok((Backend::ClickHouse, summed));
         }
         let mut local = self.local_sums(query.clone()).await?;
         if backend.is_none() && (local.lacks_events || local.lacks_history) {
-            match self.clickhouse_sums(&query, deadline).await {
+            match self
+                .clickhouse_sums(&query, &local.arrivals.silences, deadline)
+                .await
+            {
                 Ok(summed) if local.lacks_events || summed.sums.incomplete.is_empty() => {
-                    return Ok((
-                        Backend::ClickHouse,
-                        Summed {
-                            arrivals: local.arrivals,
-                            ..summed
-                        },
-                    ));
+                    return Ok((Backend::ClickHouse, summed.with_findings_of(local)));
                 }
                 Err(SumsError::ClickHouse(why)) if local.lacks_events => {
                     local.awaits_clickhouse = true;
@@ -242,8 +246,14 @@ impl Core {
                     .is_some_and(|ms| ms + patience_ms <= now_ms);
             match (is_final, used) {
                 (true, _) => {
+                    // Sums that stand in for evicted events have gained a reason, but were complete at the end.
+                    let computed = phase.sums.as_ref().filter(|_| used == Backend::Provisional);
+                    let computed = computed.unwrap_or(&sums);
+                    match phase.early_sums.take() {
+                        Some(kept) if !early::may_replace(computed, &kept) => sums = kept,
+                        _ => sums.incomplete.extend(summed.arrivals.stalled),
+                    }
                     sums.provisional_at_ms = None;
-                    sums.incomplete.extend(summed.arrivals.stalled);
                 }
                 (false, Backend::Provisional) => continue,
                 (false, _) => sums.provisional_at_ms = Some(now_ms),
@@ -277,6 +287,8 @@ impl Core {
             summed: &summed,
             pauses: &query::pauses(view, object, config, phase),
             is_exploratory: false,
+            correction: Correction::LaterMetrics,
+            has_partial_audience: Audience::is_partial(view, object, config),
             now_ms: self.sharing.time_ms(),
         };
         Ok(report.results())
@@ -296,9 +308,4 @@ pub(crate) fn verdict_reason(
     let mut reason = format!("{occasion}{phase}: {}", results.verdict.text);
     reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
     reason
-}
-
-fn subjects(sums: &PhaseSums) -> u64 {
-    let served: u64 = sums.cohorts.iter().map(|one| one.subjects).sum();
-    served + sums.multiple_variants + sums.unknown_variant
 }

@@ -4,8 +4,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_analysis::audience::Audience;
 use pennon_analysis::query::{self, Query, Selection};
-use pennon_analysis::report::Report;
+use pennon_analysis::report::{Correction, Report};
 use pennon_analysis::sums::{self, Summed};
 use pennon_client::api::{ExperimentResults, PhaseVerdict};
 use pennon_editing::stored;
@@ -107,7 +108,8 @@ impl ResultsJob {
             let (backend, summed) = self.core.sums(query.into(), self.backend, deadline).await?;
             add_exploratory(
                 &mut results,
-                self.report(self.at, backend, summed, now_ms).await?,
+                self.report(self.at, backend, summed, Correction::AllMetrics, now_ms)
+                    .await?,
             );
         }
         let late = self.late_outcomes(now_ms).await;
@@ -180,6 +182,7 @@ impl ResultsJob {
                 self.at,
                 self.backend.unwrap_or(Backend::Local),
                 empty.into(),
+                Correction::LaterMetrics,
                 now_ms,
             )
             .await?;
@@ -201,7 +204,13 @@ impl ResultsJob {
         let now_ms = self.core.sharing.time_ms();
         if let Some(sums) = self.final_sums(at) {
             return self
-                .report(at, Backend::Final, sums.clone().into(), now_ms)
+                .report(
+                    at,
+                    Backend::Final,
+                    sums.clone().into(),
+                    Correction::LaterMetrics,
+                    now_ms,
+                )
                 .await;
         }
         let experiment = Experiment {
@@ -230,7 +239,9 @@ impl ResultsJob {
             summed.so_far = Some(so_far.sums);
         }
         let is_at_risk = at + 1 == self.config.phases.len() && !summed.lacks_events;
-        let mut results = self.report(at, backend, summed, now_ms).await?;
+        let mut results = self
+            .report(at, backend, summed, Correction::LaterMetrics, now_ms)
+            .await?;
         if is_at_risk
             && let Some(warning) =
                 self.core
@@ -246,6 +257,7 @@ impl ResultsJob {
         at: usize,
         backend: Backend,
         summed: Summed,
+        correction: Correction,
         now_ms: u64,
     ) -> Result<ExperimentResults, SumsError> {
         let job = self.clone();
@@ -268,6 +280,8 @@ impl ResultsJob {
                 summed: &summed,
                 pauses: &query::pauses(view, object, config, &config.phases[at]),
                 is_exploratory: job.selection.is_some(),
+                correction,
+                has_partial_audience: Audience::is_partial(view, object, config),
                 now_ms,
             };
             let mut results = report.results();

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_analysis::query::{Query, final_ms, possible_ends_ms, test_end_ms};
-use pennon_analysis::report::Report;
+use pennon_analysis::early;
+use pennon_analysis::query::{Query, SKEW_MS, final_ms, possible_ends_ms, test_end_ms};
+use pennon_analysis::report::{Correction, Report};
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::raft::Leader;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, PendingChange, StoredValue};
@@ -34,9 +36,19 @@ struct Agenda {
 
 pub(crate) async fn run(core: Arc<Core>) {
     let mut agendas = BTreeMap::<ObjectId, Agenda>::new();
+    let mut last_tick_ms = 0;
+    let mut last_level = 0;
     loop {
         sleep(TICK).await;
         core.drop_idle_indexes();
+        // After a correction of the clock, or the upgrade that can store it, early results are taken back.
+        let now_ms = core.sharing.time_ms();
+        let level = core.view().level();
+        if now_ms + SKEW_MS < last_tick_ms || level != last_level {
+            agendas.clear();
+        }
+        last_tick_ms = now_ms;
+        last_level = level;
         if !matches!(core.raft.leader(), Leader::Here) {
             continue;
         }
@@ -131,6 +143,17 @@ async fn attend(
         ..
     } = experiment;
     let now_ms = core.sharing.time_ms();
+    // New sums would conflict with those of a stop that waits.
+    let is_blocked = view.pending_on(object).next().is_some();
+    let reopened = early::reopened(config, now_ms).filter(|_| view.level() >= FEATURE_LEVEL);
+    if let Some(next) = reopened {
+        agenda.due_ms = Some(now_ms + RETRY_MS);
+        if !is_blocked {
+            let reason = "reopen the results: a wrong clock had stored them before they were due";
+            store(core, object, version, &next, reason.into()).await;
+        }
+        return Ok(());
+    }
     let next_end = config.phases.iter().enumerate().find_map(|(at, phase)| {
         let mut ends = possible_ends_ms(config, phase).into_iter();
         Some((at, ends.find(|end_ms| *end_ms > agenda.checked_ms)?))
@@ -142,8 +165,6 @@ async fn attend(
     agenda.due_ms = sums_ms.chain(next_end.map(|(_, end_ms)| end_ms)).min();
     let due_end =
         next_end.filter(|(at, end_ms)| *end_ms <= now_ms && has_outcomes(experiment, *at, *end_ms));
-    // New sums would conflict with those of a stop that waits.
-    let is_blocked = view.pending_on(object).next().is_some();
     if due_end.is_none() && (is_blocked || ready_phases(experiment, now_ms).is_empty()) {
         return Ok(());
     }
@@ -164,6 +185,18 @@ async fn attend(
         }
         None => with_due_sums(core, experiment, now_ms).await?,
     };
+    store(core, object, version, &next, reason).await;
+    Ok(())
+}
+
+/// After a failure, the agenda's retry does the same work again.
+async fn store(
+    core: &Core,
+    object: &ObjectId,
+    version: Version,
+    next: &ExperimentConfig,
+    reason: String,
+) {
     let put = Operation::Put(serde_json::json!(next).to_string().into());
     let writes = vec![RequestedWrite::new(
         object.clone(),
@@ -171,7 +204,6 @@ async fn attend(
         Expected::At(version),
     )];
     write(core, writes, origin(PendingChange::SCHEDULER, reason)).await;
-    Ok(())
 }
 
 /// Whether the phase at index `at` had its sample at this time.
@@ -184,10 +216,18 @@ async fn ends_at(
     let mut config = experiment.config.clone();
     config.auto_ends_ms.push(end_ms);
     let query = Query::of(experiment.view, experiment.object, &config, at, end_ms);
-    let query = Arc::new(query.map_err(SumsError::Missing)?);
+    // Stalled outcomes must not delay an end.
+    let query = Arc::new(Query {
+        ignores_silences: true,
+        ..query.map_err(SumsError::Missing)?
+    });
     let (_, summed) = core.sums(query.clone(), None, experiment.deadline).await?;
     if summed.is_partial {
         return Err(FinalizeError::ClickHouse);
+    }
+    // Only the early sums can give such a test a result.
+    if summed.lacks_events && config.phases[at].early_sums.is_some() {
+        return Ok(true);
     }
     let report = Report {
         config: &config,
@@ -196,6 +236,8 @@ async fn ends_at(
         summed: &summed,
         pauses: &[],
         is_exploratory: false,
+        correction: Correction::LaterMetrics,
+        has_partial_audience: false,
         now_ms: end_ms,
     };
     Ok(report.ends_now())

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, join_all, select};
 use pennon_raft_store::values::{PendingChange, RolloutGuard};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -21,7 +22,16 @@ use crate::core::Core;
 /// How long a failing query waits for the metrics, which may wait for ClickHouse.
 const FAILING_WAIT: Duration = Duration::from_millis(500);
 
+/// Who reads a guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reader {
+    /// It acts on the readings.
+    Watcher,
+    /// It gets the watcher's readings of ClickHouse, and sends no statement.
+    Viewer,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GuardVerdict {
     Safe,
     /// It does not apply at this step, or it is a canary that leaves a streaming reader untested.
@@ -58,7 +68,7 @@ impl GuardVerdict {
 }
 
 /// What one guard sees.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Reading {
     /// Its metric or its query.
     pub(crate) guard: String,
@@ -95,6 +105,7 @@ pub(crate) async fn read(
     prometheus: Option<&Prometheus>,
     key: &str,
     change: &PendingChange,
+    reader: Reader,
 ) -> Vec<Reading> {
     let guards = Vec::from_iter(change.rollout.iter().flat_map(|ramp| ramp.all_guards()));
     let queries = guards.iter().filter(|guard| guard.query.is_some());
@@ -105,7 +116,7 @@ pub(crate) async fn read(
     let serving = change.canary.as_ref().filter(|canary| canary.is_serving);
     let canaries = has_canary.then(|| serving.map_or(&[][..], |canary| &canary.hosts));
     let queries = join_all(queries.map(|guard| read_query(core, prometheus, guard, canaries)));
-    let mut metrics = pin!(samples::read(core, change));
+    let mut metrics = pin!(samples::read(core, key, change, reader));
     let (mut readings, queries) = match select(pin!(queries), &mut metrics).await {
         Either::Right((readings, queries)) => (readings, queries.await),
         Either::Left((queries, _))

@@ -15,7 +15,7 @@ use pennon_raft_store::values::{
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::guard::{self, GuardVerdict, Reading};
+use super::guard::{self, GuardVerdict, Reader, Reading};
 use super::scheduler::{Entry, TICK};
 use super::{Integrations, canary};
 use crate::core::Core;
@@ -237,8 +237,14 @@ async fn follow_guards(core: Arc<Core>, integrations: Arc<Integrations>, key: Ar
         } else if is_due && change.held.is_none() && change.is_missed(change.due_ms, now_ms) {
             entry.act(&core, PendingAction::Miss).await;
         } else if Instant::now() >= next_check || (is_due && !was_due) {
-            let mut readings =
-                guard::read(&core, integrations.prometheus.as_ref(), &key, change).await;
+            let mut readings = guard::read(
+                &core,
+                integrations.prometheus.as_ref(),
+                &key,
+                change,
+                Reader::Watcher,
+            )
+            .await;
             next_check = Instant::now()
                 + (every / 10).clamp(Duration::from_secs(1), Duration::from_secs(30));
             if change.step > 0 {

@@ -704,6 +704,7 @@ impl Shared {
             indexes: Arc::default(),
             restarts: Default::default(),
             stored_warnings: Arc::default(),
+            guard_readings: Default::default(),
             results: crate::core::results_cache::ResultsCache::new(stop()),
             webhook_queues: Arc::new(WebhookQueues::open(
                 sharing.clone(),

@@ -58,7 +58,6 @@ async fn the_advice_of_a_forecast_ends_it_and_keeps_the_other_settings() {
     send(&api, &exposures(0..1_000, json!({}))).await;
     let found = results(&api, "").await;
     let warning = found["warnings"][0].as_str().unwrap();
-    assert_has(warning, r#"'{"days":200,"events":20000,"repeats":false}'"#);
     assert_has(findings(&api).await, "first events in about 19 days");
     let advised: Value = warning.rsplit('\'').nth(1).unwrap().parse().unwrap();
     assert_eq!(advised["days"], 200);

@@ -7,6 +7,7 @@ use pennon_evaluator::{Fault, SUBJECT_KEY, TARGETING_KEY};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::metric::check_event_name;
 use super::sums::is_small;
 use super::{PhaseSums, StoredValue, require};
 
@@ -49,6 +50,9 @@ pub struct ExperimentConfig {
     /// Whether metrics are means per value of the bucketing attribute, rather than per subject.
     #[serde(default, skip_serializing_if = "is_default")]
     pub per_unit: bool,
+    /// The name of an outcome. Only the subjects that have one after their exposure count, from that time on. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub activation: Option<String>,
     /// Makes it a fixed-length test, which is decided once at this time, in Unix milliseconds. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
@@ -111,6 +115,9 @@ pub struct ExperimentPhase {
     /// The sums, once the experiment is stopped or its test has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sums: Option<PhaseSums>,
+    /// Sums that a wrong clock had stored before they were due. They return unless complete ones have as many subjects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub early_sums: Option<PhaseSums>,
 }
 
 /// What the analysis must know about the rules of a phase.
@@ -225,6 +232,9 @@ impl StoredValue for ExperimentConfig {
             "/metrics",
             format!("must list 1 to {METRICS_MAX} different metrics"),
         )?;
+        if let Some(Err(why)) = self.activation.as_deref().map(check_event_name) {
+            return Err(Fault::new("/activation", why));
+        }
         require(
             self.min_subjects.is_none_or(|subjects| subjects >= 30),
             "/min_subjects",
@@ -269,14 +279,12 @@ impl ExperimentPhase {
     }
 
     fn is_consistent(&self) -> bool {
+        let mut sums = self.sums.iter().chain(&self.early_sums);
         self.variants.len() == self.weights.len()
             && self
                 .weights
                 .iter()
                 .all(|weight| *weight > 0 && is_small(*weight))
-            && self
-                .sums
-                .as_ref()
-                .is_none_or(|sums| sums.fits(self.variants.len()))
+            && sums.all(|sums| sums.fits(self.variants.len()))
     }
 }

@@ -4,7 +4,8 @@ use pennon_evaluator::{Fault, FlagKey, KEY_LEN_MAX};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{StoredValue, require};
+use super::event_filter::check_filter;
+use super::{EventCondition, StoredValue, require};
 
 /// Turns the outcome events of a subject into one number.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -45,6 +46,9 @@ pub struct Metric {
     /// Confirms that a conversion or count means any event, even if the values look like 0 for no and 1 for yes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub any_event: bool,
+    /// Count only events whose attributes match all of these. Outcomes keep an attribute from the time that a metric names it.
+    #[serde(rename = "where", default, skip_serializing_if = "Vec::is_empty")]
+    pub filter: Vec<EventCondition>,
 }
 
 /// How a metric combines the events of a subject.
@@ -144,7 +148,7 @@ impl StoredValue for Metric {
         if let Some(Err(why)) = self.denominator.as_deref().map(FlagKey::try_from) {
             return Err(Fault::new("/denominator", why.to_string()));
         }
-        Ok(())
+        check_filter(&self.filter)
     }
 }
 

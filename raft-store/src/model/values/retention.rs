@@ -16,9 +16,23 @@ pub struct EventRetention {
     /// The maximum number of events. Default: the node's `--exposures-held`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events: Option<u64>,
-    /// With false, an experiment keeps only the first exposure of each subject. Its results stay the same. Default: true.
+    /// Whether to store every exposure of an experiment, as a sink may need. Its results need only each subject's first.
+    /// Default: the stored value, or else false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<bool>,
+}
+
+impl EventRetention {
+    /// Gives a written value the stored `repeats`, if it omits that. A sink would otherwise lose exposures whenever
+    /// somebody changes a limit. Returns whether the value has changed.
+    pub fn complete(written: &mut serde_json::Value, stored: &serde_json::Value) -> bool {
+        let is_kept =
+            written.is_object() && written["repeats"].is_null() && stored["repeats"].is_boolean();
+        if is_kept {
+            written["repeats"] = stored["repeats"].clone();
+        }
+        is_kept
+    }
 }
 
 impl StoredValue for EventRetention {

@@ -48,6 +48,9 @@ pub struct PhaseSums {
     /// What the checks of the sums found. They run when the sums are computed, so that stored results do not change.
     #[serde(default, skip_serializing_if = "is_default")]
     pub findings: Vec<Finding>,
+    /// With an activation event: all exposed subjects, from their first exposure on. `cohorts` has only the activated ones.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub exposed: Vec<CohortSums>,
 }
 
 /// A problem with one metric.
@@ -122,6 +125,19 @@ pub struct OutcomeSums {
     pub excluded: u64,
     /// Of no subject of the phase.
     pub unmatched: u64,
+    /// Within a subject's window, but with attributes that the metric's filter rejects.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub filtered_out: u64,
+    /// Within a subject's window, but without an attribute that the filter reads.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub without_attribute: u64,
+}
+
+impl OutcomeSums {
+    /// Those within a subject's window, whatever the filter makes of them.
+    pub fn in_window(&self) -> u64 {
+        self.used + self.filtered_out + self.without_attribute
+    }
 }
 
 pub(super) fn is_small(number: u64) -> bool {
@@ -171,7 +187,7 @@ impl PhaseSums {
                 && is_small(one.subjects)
         };
         let breakdowns = self.breakdowns.iter().map(|one| &one.cohort);
-        self.metrics.len() == self.definitions.len()
-            && self.cohorts.iter().chain(breakdowns).all(fits)
+        let mut cohorts = self.cohorts.iter().chain(&self.exposed).chain(breakdowns);
+        self.metrics.len() == self.definitions.len() && cohorts.all(fits)
     }
 }

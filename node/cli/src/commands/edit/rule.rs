@@ -307,12 +307,13 @@ pub(super) fn read_percentages(shares: &[String]) -> Result<BTreeMap<String, f64
 /// Reads the `--when` options of another command, as clauses in JSON.
 pub(crate) fn read_conditions(
     context: &CliContext,
+    option: &str,
     texts: &[String],
 ) -> Result<Vec<serde_json::Value>, Failure> {
     let read = |text: &String| {
-        let (mut clause, values) = RuleFields::default().clause("--when", text)?;
+        let (mut clause, values) = RuleFields::default().clause(option, text)?;
         let note = values::fill(&mut clause, &values)
-            .map_err(|why| Failure::usage(format!("--when {text:?}: {why}")))?;
+            .map_err(|why| Failure::usage(format!("{option} {text:?}: {why}")))?;
         if let Some(note) = note {
             context
                 .terminal

@@ -48,7 +48,7 @@ An application receives the flags with any of its tags, plus their segments and 
 const RETENTION_HELP: &str = r#"Example:
   pennon retention put production --value '{"days": 120, "events": 50000000}'
 
-A put replaces the whole value. With "repeats": false, experiments keep one exposure per subject.
+A put replaces the limits. Experiments keep one exposure per subject, unless "repeats" is true. A put that omits it keeps it.
 The defaults are 90 days and the node's --exposures-held. To see the usage: pennon events status"#;
 
 const SETTING_HELP: &str = r#"Examples:

@@ -156,6 +156,18 @@ pub struct Start {
     /// The smallest lift that matters, such as 5%; results say how long it takes to find
     #[arg(long, value_name = "PERCENT", value_parser = percentage)]
     target_effect: Option<f64>,
+    /// The first metric's present mean, such as 20%, for the estimate of the length [default: from stored events]
+    #[arg(long, value_name = "MEAN", value_parser = mean, allow_negative_numbers = true, requires = "target_effect")]
+    baseline: Option<f64>,
+    /// The standard deviation of a subject's value, unless the baseline is a conversion rate
+    #[arg(long, value_name = "NUMBER", requires = "baseline")]
+    baseline_deviation: Option<f64>,
+    /// New subjects a day at 100% of the traffic, for the same estimate [default: from stored events or counts]
+    #[arg(long, value_name = "N", requires = "target_effect")]
+    daily_subjects: Option<u64>,
+    /// Count only subjects that have an outcome with this name after their exposure, from that time on
+    #[arg(long, value_name = "EVENT")]
+    activation: Option<String>,
     /// Subjects, or values of --bucket-by, that each variant needs for a verdict [default: 150]
     #[arg(long, value_name = "N")]
     min_subjects: Option<u64>,
@@ -177,6 +189,17 @@ fn weight(text: &str) -> Result<Weight, &'static str> {
         }))
     });
     parsed.ok_or("expected a variant and a whole number, such as on=20")
+}
+
+fn mean(text: &str) -> Result<f64, &'static str> {
+    let (number, divisor) = match text.strip_suffix('%') {
+        Some(percent) => (percent, 100.0),
+        None => (text, 1.0),
+    };
+    match number.trim().parse::<f64>() {
+        Ok(number) if number.is_finite() => Ok(number / divisor),
+        _ => Err("expected a number such as 12.5, or a percentage such as 20%"),
+    }
 }
 
 fn end(text: &str) -> Result<String, String> {
@@ -235,7 +258,7 @@ impl ExperimentVerb {
     pub(super) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         match self {
             Self::Start(start) => {
-                let when = read_conditions(context, &start.when)?;
+                let when = read_conditions(context, "--when", &start.when)?;
                 let late_seconds = start
                     .late
                     .map(|late| late.as_secs().try_into().unwrap_or(u32::MAX));
@@ -259,6 +282,10 @@ impl ExperimentVerb {
                     bucket_by: start.bucket_by,
                     breakdowns: start.breakdown,
                     cuped_seconds: start.cuped,
+                    activation: start.activation,
+                    baseline: start.baseline,
+                    baseline_deviation: start.baseline_deviation,
+                    daily_subjects: start.daily_subjects.map(|count| count as f64),
                     target_effect: start.target_effect.map(|percent| percent / 100.0)
                 });
                 let target = &start.target;

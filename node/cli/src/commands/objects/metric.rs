@@ -6,6 +6,7 @@ use pennon_client::api::ObjectName;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
+use crate::commands::edit::rule::read_conditions;
 use crate::commands::live::LiveArgs;
 use crate::commands::write::{self, Precondition, WriteArgs};
 use crate::failure::Failure;
@@ -18,6 +19,7 @@ pub enum MetricVerb {
     #[command(after_help = "Examples:
   pennon metric create purchase --kind conversion --window 7d
   pennon metric create revenue --kind sum --cap 500
+  pennon metric create shoe-sales --kind sum --event purchase --where 'category in shoes,boots'
   pennon metric create errors --kind count --direction decrease
   pennon metric create week-2 --kind conversion --event visit --delay 7d --window 7d
   pennon metric create error-rate --kind count --event errors --denominator requests --direction decrease")]
@@ -25,12 +27,15 @@ pub enum MetricVerb {
     /// Change which events a metric counts
     #[command(after_help = "Example:
   pennon metric edit converted --above 0")]
-    #[command(group = ArgGroup::new("change").args(["above", "any_event"]).required(true))]
+    #[command(group = ArgGroup::new("change").args(["above", "any_event", "conditions", "no_where"]).required(true).multiple(true))]
     Edit {
         /// Key of the metric
         key: String,
         #[command(flatten)]
         counted: Counted,
+        /// Remove the conditions of --where
+        #[arg(long, conflicts_with = "conditions")]
+        no_where: bool,
         #[command(flatten)]
         why: Box<WriteArgs>,
     },
@@ -45,6 +50,24 @@ pub struct Counted {
     #[arg(long, conflicts_with = "above")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     any_event: bool,
+    /// Count only events whose attribute matches, such as 'category in shoes' or 'quantity >= 2'. If repeated, all must match
+    #[arg(long = "where", value_name = "CONDITION")]
+    #[serde(skip)]
+    conditions: Vec<String>,
+}
+
+impl Counted {
+    /// Replaces the filter of a metric, if any conditions are given.
+    fn set_filter(
+        &self,
+        context: &CliContext,
+        metric: &mut serde_json::Value,
+    ) -> Result<(), Failure> {
+        if !self.conditions.is_empty() {
+            metric["where"] = read_conditions(context, "--where", &self.conditions)?.into();
+        }
+        Ok(())
+    }
 }
 
 #[derive(Args, Debug, serde::Serialize)]
@@ -98,13 +121,25 @@ impl MetricVerb {
             Self::Create(options) => {
                 let mut value = json!({});
                 set_given(&mut value, &json!(options));
+                options.counted.set_filter(context, &mut value)?;
                 write::create(context, &name(&options.key), &value, &options.why).await
             }
-            Self::Edit { key, counted, why } => {
+            Self::Edit {
+                key,
+                counted,
+                no_where,
+                why,
+            } => {
                 let mut metric = context.get(&name(&key)).await?;
                 if let Some(fields) = metric.value.as_object_mut() {
-                    fields.retain(|field, _| field != "above" && field != "any_event");
+                    if counted.above.is_some() || counted.any_event {
+                        fields.retain(|field, _| field != "above" && field != "any_event");
+                    }
+                    if no_where {
+                        fields.shift_remove("where");
+                    }
                 }
+                counted.set_filter(context, &mut metric.value)?;
                 set_given(&mut metric.value, &json!(counted));
                 write::put(
                     context,

@@ -164,9 +164,9 @@ async fn fate(
         (None, held) => return Ok((held.map_or(Step::Stay, saved), Word::Nothing)),
     };
     let version = cluster.file_version(object, held);
-    if object.kind() == Kind::Flag && file.value != held.value {
+    if matches!(object.kind(), Kind::Flag | Kind::Retention) && file.value != held.value {
         let mut completed = file.value.value();
-        visibility::complete(&mut completed, &held.value.value());
+        pennon_editing::omitted::complete(object.kind(), &mut completed, &held.value.value());
         if completed == held.value.value() {
             return Ok((saved(held), Word::Nothing));
         }

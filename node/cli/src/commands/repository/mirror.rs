@@ -271,10 +271,10 @@ fn write<'a>(object: &'a ObjectId, files: &Files, cluster: &Cluster) -> Option<W
     let before = held.map(|held| held.value.clone());
     let after = files.objects.get(object).map(|file| match object.kind() {
         Kind::Environment => without_safeguards(&file.value),
-        Kind::Flag => {
+        kind @ (Kind::Flag | Kind::Retention) => {
             let mut value = file.value.value();
             let stored = before.as_ref().map(Compact::value).unwrap_or_default();
-            pennon_editing::visibility::complete_file(&mut value, &stored, file.version > 0);
+            pennon_editing::omitted::complete_file(kind, &mut value, &stored, file.version > 0);
             value.into()
         }
         _ => file.value.clone(),

@@ -29,7 +29,7 @@ use crate::kinds::KindSpec;
 use crate::lint::Objects;
 use crate::present::named;
 use crate::present::words::some_of;
-use crate::{stored, visibility};
+use crate::{omitted, stored};
 
 const NAMED_MAX: usize = 10;
 
@@ -62,9 +62,7 @@ impl File {
     /// Its value as it would be stored over `current`. Null if it was removed.
     fn value(&self, object: &ObjectId, current: &Value) -> Value {
         let mut value = self.text.as_ref().map(Compact::value).unwrap_or_default();
-        if object.kind() == Kind::Flag {
-            visibility::complete_file(&mut value, current, self.is_exported);
-        }
+        omitted::complete_file(object.kind(), &mut value, current, self.is_exported);
         value
     }
 

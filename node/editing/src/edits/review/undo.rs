@@ -243,6 +243,11 @@ impl Editor {
         if object.kind() == Kind::Flag {
             undo_visibility(object, &mut merged, &current, notes);
         }
+        // A write that omits the field would keep it.
+        let loses_repeats = current["repeats"] == true && merged["repeats"].is_null();
+        if object.kind() == Kind::Retention && merged.is_object() && loses_repeats {
+            merged["repeats"] = false.into();
+        }
         Ok(merged)
     }
 

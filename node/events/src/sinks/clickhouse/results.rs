@@ -4,61 +4,107 @@ use std::collections::BTreeMap;
 
 use pennon_analysis::checks;
 use pennon_analysis::moments::pairs;
-use pennon_analysis::query::{Onset, Query};
-use pennon_analysis::sums::{self, Cell, SAMPLES_MAX, Summed};
+use pennon_analysis::query::{Onset, Query, Silences};
+use pennon_analysis::sums::{self, Cell, Summed};
+use tokio::time::Instant;
 
 use super::select::{NOT_ENROLLED, Select};
+use super::tally::{Periods, Scope, Tally};
 use super::{ClickHouse, RowCounts, SinkError, from_hex, unexpected};
 
+#[derive(Clone, Copy)]
+pub(in crate::sinks) struct SumsRequest<'a> {
+    pub(in crate::sinks) query: &'a Query,
+    pub(in crate::sinks) silences: &'a Silences,
+    pub(in crate::sinks) epoch: u64,
+    pub(in crate::sinks) required: &'a RowCounts,
+    pub(in crate::sinks) deadline: Instant,
+}
+
 impl ClickHouse {
-    /// Also returns how many of the `required` rows the table has.
+    /// Also returns how many of the required rows the table has.
     ///
-    /// A load balancer can send each statement to another server. So each one counts these rows, and the lowest count holds.
+    /// A load balancer can send each statement to another server. So each one counts the rows that it reads, and the
+    /// lowest count holds.
     pub(in crate::sinks) async fn sums(
         &self,
-        query: &Query,
-        epoch: u64,
-        required: &RowCounts,
+        request: SumsRequest<'_>,
     ) -> Result<(Summed, u64), SinkError> {
+        let SumsRequest {
+            query, deadline, ..
+        } = request;
         let outdated = self.prepare().await?;
+        let exposed_query = query.without_activation();
         let mut select = Select {
             table: &self.table,
-            epoch: outdated.is_none().then_some(epoch),
+            epoch: outdated.is_none().then_some(request.epoch),
             query,
             measures: query.measures(),
-            required,
+            events: query.events(),
+            silences: request.silences,
+            required: request.required,
             onset: Onset::default(),
         };
-        let mut held = u64::MAX;
-        let line = self.fetch(select.onset(), &mut held).await?.concat();
-        select.onset = read_onset(&line).ok_or_else(|| unexpected(&line))?;
-        let lines = self.fetch(select.cells(), &mut held).await?;
-        // An empty response has no count. It is right only for a phase without exposures.
-        if lines.is_empty() && select.onset.phase_ms.is_some() {
-            held = 0;
+        let response = self.query(select.onset(), deadline).await?;
+        let line = response.trim_end_matches('\n');
+        let (onset, tally) = line.rsplit_once('\t').ok_or_else(|| unexpected(line))?;
+        select.onset = read_onset(onset).ok_or_else(|| unexpected(line))?;
+        let mut absent = select.read_tally(tally, Scope::Exposures).absent;
+
+        let mut summed = self.cells(&select, deadline, &mut absent).await?;
+        if let Some(query) = &exposed_query {
+            let exposed = self
+                .cells(&Select { query, ..select }, deadline, &mut absent)
+                .await?;
+            summed.set_exposed(exposed.sums);
         }
-        let rows = lines
-            .iter()
-            .map(|line| CellRow::parse(line, query).ok_or_else(|| unexpected(line)));
-        let mut summed = assemble(&rows.collect::<Result<Vec<_>, _>>()?, query)?;
         summed.sums.incomplete.extend(outdated);
         if query.is_for_guard {
             (summed.sums.outcomes, summed.sums.outdated_exposures) = (BTreeMap::new(), 0);
         }
         checks::run(&mut summed, query);
-        Ok((summed, held))
+        let required: u64 = request.required.values().sum();
+        Ok((summed, required.saturating_sub(absent)))
     }
 
-    /// Runs a query whose last column is [`Select::held`]. Lowers `held` to that, and returns the rows without it.
-    async fn fetch(&self, sql: String, held: &mut u64) -> Result<Vec<String>, SinkError> {
-        let mut rows = Vec::new();
-        for line in self.execute(sql).await?.lines() {
-            let (row, count) = line.rsplit_once('\t').ok_or_else(|| unexpected(line))?;
-            // ClickHouse 18 can return NULL for an empty table.
-            *held = count.parse().unwrap_or(0).min(*held);
-            rows.push(row.into());
+    /// Runs [`Select::cells`], and raises `absent` to the number of required rows that it has missed.
+    async fn cells(
+        &self,
+        select: &Select<'_>,
+        deadline: Instant,
+        absent: &mut u64,
+    ) -> Result<Summed, SinkError> {
+        let query = select.query;
+        let has_exposures = select.onset.phase_ms.is_some();
+        if query.is_for_guard && !has_exposures {
+            return assemble(&[], select, &[]);
         }
-        Ok(rows)
+        let response = self.query(select.cells(), deadline).await?;
+        let mut rows = Vec::new();
+        let mut tally = None;
+        for line in response.lines() {
+            let (row, numbers) = line.rsplit_once('\t').ok_or_else(|| unexpected(line))?;
+            rows.push(CellRow::parse(row, query).ok_or_else(|| unexpected(line))?);
+            tally = Some(select.read_tally(numbers, Scope::AllEvents));
+        }
+        let tally = match tally {
+            Some(tally) => tally,
+            // An empty response has no tally. It is right only for a phase without exposures.
+            None if has_exposures => Tally {
+                absent: u64::MAX,
+                outcomes: Vec::new(),
+            },
+            None => {
+                let sql = format!(
+                    "SELECT {} FORMAT TabSeparated",
+                    select.tally(Scope::AllEvents)
+                );
+                let numbers = self.query(sql, deadline).await?;
+                select.read_tally(numbers.trim_end(), Scope::AllEvents)
+            }
+        };
+        *absent = tally.absent.max(*absent);
+        assemble(&rows, select, &tally.outcomes)
     }
 }
 
@@ -70,7 +116,13 @@ fn read_onset(line: &str) -> Option<Onset> {
     })
 }
 
-fn assemble(rows: &[CellRow<'_>], query: &Query) -> Result<Summed, SinkError> {
+/// `outcomes` are the counts of each event's outcomes, of whatever subject.
+fn assemble(
+    rows: &[CellRow<'_>],
+    select: &Select<'_>,
+    outcomes: &[Periods],
+) -> Result<Summed, SinkError> {
+    let query = select.query;
     let of_division = |division| rows.iter().filter(move |row| row.division == division);
     let enrolled = || of_division(0).filter(|row| row.variant != NOT_ENROLLED);
     let days = enrolled().map(|row| ((row.day, row.variant), row.cell.clone()));
@@ -91,9 +143,20 @@ fn assemble(rows: &[CellRow<'_>], query: &Query) -> Result<Summed, SinkError> {
     for measure in query.measures() {
         summed.sums.outcomes.entry(measure.key.into()).or_default();
     }
+    let mut unseen = outcomes.to_vec();
     for row in of_division(0) {
-        add_account(&row.account, query, &mut summed)
+        add_account(&row.account, query, &mut summed, &mut unseen)
             .ok_or_else(|| unexpected(&row.account.join(" ")))?;
+    }
+    for measure in query.measures() {
+        let counts = summed.sums.outcomes.entry(measure.key.into()).or_default();
+        let others = unseen
+            .get(select.event(measure.event) - 1)
+            .copied()
+            .unwrap_or_default();
+        counts.too_early += others.early;
+        counts.too_late += others.late;
+        counts.unmatched += others.all.saturating_sub(others.early + others.late);
     }
     Ok(summed)
 }
@@ -139,19 +202,20 @@ impl<'a> CellRow<'a> {
     }
 }
 
-fn add_account(fields: &[&str], query: &Query, summed: &mut Summed) -> Option<()> {
-    let add_keys = |keys: &mut Vec<String>, field: &str| {
-        keys.extend(field.split_terminator(',').filter_map(from_hex));
-        keys.truncate(SAMPLES_MAX);
-    };
+/// Adds what became of a row's outcomes, and takes those from `unseen`.
+fn add_account(
+    fields: &[&str],
+    query: &Query,
+    summed: &mut Summed,
+    unseen: &mut [Periods],
+) -> Option<()> {
     let mut fields = fields.iter();
-    summed.sums.outdated_exposures += fields.next()?.parse::<u64>().ok()?;
-    add_keys(&mut summed.exposed_keys, fields.next()?);
+    let mut next = || fields.next()?.parse::<u64>().ok();
+    summed.sums.outdated_exposures += next()?;
     for measure in query.measures() {
         let counts = summed.sums.outcomes.get_mut(measure.key)?;
         let values = summed.values.entry(measure.key.into()).or_default();
         // In the order of `Fate`.
-        let mut next = || fields.next()?.parse::<u64>().ok();
         values.zeros += next()?;
         values.ones += next()?;
         values.others += next()?;
@@ -162,10 +226,14 @@ fn add_account(fields: &[&str], query: &Query, summed: &mut Summed) -> Option<()
         counts.too_late += next()?;
         counts.excluded += next()?;
         counts.unmatched += next()?;
-        add_keys(
-            summed.unmatched_keys.entry(measure.key.into()).or_default(),
-            fields.next()?,
-        );
+        counts.filtered_out += next()?;
+        counts.without_attribute += next()?;
+    }
+    // Rows can arrive between the tally and the sums.
+    for periods in unseen {
+        periods.all = periods.all.saturating_sub(next()?);
+        periods.early = periods.early.saturating_sub(next()?);
+        periods.late = periods.late.saturating_sub(next()?);
     }
     Some(())
 }

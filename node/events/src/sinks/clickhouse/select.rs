@@ -5,13 +5,16 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use pennon_analysis::filters::FilterResult;
 use pennon_analysis::moments::pairs;
-use pennon_analysis::query::{GRACE_MS, JUST_EARLY_MS, Measure, Onset, Query, SKEW_MS};
-use pennon_analysis::sums::{DAY_MS, MULTIPLE, SAMPLES_MAX};
+use pennon_analysis::query::{GRACE_MS, JUST_EARLY_MS, Measure, Onset, Query, SKEW_MS, Silences};
+use pennon_analysis::sums::{DAY_MS, MULTIPLE};
 use pennon_raft_store::values::MetricKind;
 
-use super::{RowCounts, counts_by_day, is_counted, is_here, is_not_erased, list, literal};
+use super::tally::Scope;
+use super::{filters, is_counted, is_here, is_not_erased, list, literal};
 use crate::sinks::expected::days;
+use crate::sinks::slot::RowCounts;
 
 /// The largest cells of a breakdown that are fetched, of which the most frequent values are shown.
 const CELLS_MAX: usize = 10_000;
@@ -29,7 +32,11 @@ enum Fate {
     Late,
     Excluded,
     Unmatched,
+    FilteredOut,
+    WithoutAttribute,
 }
+
+const LAST_FATE: u8 = Fate::WithoutAttribute as u8;
 
 pub(super) struct Select<'a> {
     pub(super) table: &'a str,
@@ -37,25 +44,23 @@ pub(super) struct Select<'a> {
     pub(super) epoch: Option<u64>,
     pub(super) query: &'a Query,
     pub(super) measures: Vec<Measure<'a>>,
+    /// The names of the outcomes that it reads.
+    pub(super) events: Vec<&'a str>,
+    pub(super) silences: &'a Silences,
     pub(super) required: &'a RowCounts,
     pub(super) onset: Onset,
 }
 
 impl Select<'_> {
-    /// The number of the event that a measure reads, from 1.
-    fn event(&self, measure: Measure<'_>) -> usize {
-        self.measures
-            .iter()
-            .take_while(|one| one.event != measure.event)
-            .count()
-            + 1
+    /// The number of an event that the query reads, from 1.
+    pub(super) fn event(&self, name: &str) -> usize {
+        debug_assert!(self.events.contains(&name));
+        self.events.iter().take_while(|one| **one != name).count() + 1
     }
 
     /// Continues a list of columns with one for each event's number.
     fn per_event(&self, column: impl Fn(usize) -> String) -> String {
-        let numbers = BTreeSet::from_iter(self.measures.iter().map(|one| self.event(*one)));
-        numbers
-            .into_iter()
+        (1..=self.events.len())
             .map(|n| format!(", {}", column(n)))
             .collect()
     }
@@ -67,10 +72,37 @@ impl Select<'_> {
             .collect()
     }
 
+    pub(super) fn is_of_experiment(&self) -> String {
+        format!("experiment = {}", literal(&self.query.experiment))
+    }
+
     fn is_exposure(&self) -> String {
-        let [experiment, flag] =
-            [&self.query.experiment, &self.query.flag].map(|text| literal(text));
-        format!("experiment = {experiment} AND flag = {flag}")
+        format!(
+            "{} AND flag = {}",
+            self.is_of_experiment(),
+            literal(&self.query.flag)
+        )
+    }
+
+    /// Whether a row is an outcome that the query reads.
+    pub(super) fn is_outcome(&self) -> String {
+        let events = list(self.events.iter().copied());
+        let mut test = format!("experiment = '' AND type = 'outcome' AND metric IN ({events})");
+        // The sort key has this copy of the name. It is empty in the rows of 0.2.0.
+        if self.epoch.is_some() {
+            test += &format!(" AND id_scope IN ('',{events})");
+        }
+        test
+    }
+
+    /// Continues a test of rows with the keys that the query leaves out.
+    fn is_chosen(&self) -> String {
+        let selection = self.query.selection.iter();
+        let excluded = selection.flat_map(|selection| &selection.excluded_keys);
+        match list(excluded.map(String::as_str)) {
+            keys if keys.is_empty() => String::new(),
+            keys => format!(" AND subject_key NOT IN ({keys})"),
+        }
     }
 
     /// Continues a test of rows.
@@ -79,30 +111,6 @@ impl Select<'_> {
             true => " AND browser = 0",
             false => "",
         }
-    }
-
-    /// A column with the number of required rows that the table has. ClickHouse evaluates it before the query around it.
-    pub(super) fn held(&self) -> String {
-        if self.required.is_empty() {
-            return "0 AS held".into();
-        }
-        let (days, rows): (Vec<_>, Vec<_>) = self
-            .required
-            .iter()
-            .map(|(day, rows)| (day.to_string(), rows.to_string()))
-            .unzip();
-        format!(
-            "(SELECT sum(least(rows, toUInt64([{}][indexOf([{}], day)]))) FROM ({})) AS held",
-            rows.join(","),
-            days.join(","),
-            counts_by_day(
-                self.table,
-                &self.query.environment,
-                self.epoch,
-                self.required.keys().copied(),
-                &self.query.erased
-            )
-        )
     }
 
     /// Whether an exposure is of the phase.
@@ -130,7 +138,7 @@ impl Select<'_> {
                SELECT min(time_ms) AS day_ms, count() AS exposures, minIf(time_ms, {}) AS phase_ms
                FROM {} WHERE {} AND {} AND version >= {} AND time_ms > 0 AND subject_key != ''{}{}
                GROUP BY intDiv(time_ms, {DAY_MS})) FORMAT TabSeparated",
-            self.held(),
+            self.tally(Scope::Exposures),
             self.is_in_phase(),
             self.table,
             is_here(&self.query.environment, self.epoch),
@@ -166,17 +174,72 @@ impl Select<'_> {
         self.epoch.and(self.query.design.unit.as_deref())
     }
 
-    /// A row for each exposure of the experiment, and each outcome of its metrics.
+    /// A number with a digit of base 3 for each measure, which is its [`FilterResult`].
+    fn filter_results(&self) -> String {
+        let mut digits = "0".to_owned();
+        for measure in self
+            .measures
+            .iter()
+            .filter(|one| !one.metric.filter.is_empty())
+        {
+            let result = filters::result(&measure.metric.filter, |name| self.attribute(name));
+            digits += &format!(" + {result} * toUInt64({})", self.filter_digit(*measure));
+        }
+        digits
+    }
+
+    /// The value of a measure's digit. Those of 20 metrics and their denominators fit into 64 bits.
+    fn filter_digit(&self, measure: Measure<'_>) -> u64 {
+        3_u64.pow(self.position(measure) as u32)
+    }
+
+    fn position(&self, measure: Measure<'_>) -> usize {
+        let measures = self.measures.iter();
+        measures.take_while(|one| one.key != measure.key).count()
+    }
+
+    /// Whether a measure's filter has this result for the outcome `o`.
+    fn has_filter_result(&self, measure: Measure<'_>, result: FilterResult) -> String {
+        if measure.metric.filter.is_empty() {
+            return u8::from(result == FilterResult::Passes).to_string();
+        }
+        format!(
+            "intDiv(o.5, {}) % 3 = {}",
+            self.filter_digit(measure),
+            result as u8
+        )
+    }
+
+    /// A row for each exposure of the experiment, and each outcome that can be of its subjects.
+    ///
+    /// `GLOBAL` makes each shard of a distributed table see the exposures of all.
     fn events(&self) -> String {
         let query = self.query;
         let reads = [days(query.reads(self.onset.begun_ms()))];
-        let events = list(self.measures.iter().map(|one| one.event));
-        let unit = self.unit().map_or(String::new(), |name| {
-            format!(
-                ", if(event = 0, unit, {}) AS named_unit",
-                self.attribute(name)
-            )
-        });
+        let is_read =
+            is_counted(&query.environment, self.epoch, &reads, &query.erased) + self.is_trusted();
+        let exposures = format!("{is_read} AND {}", self.is_exposure());
+        let table = self.table;
+        let mut is_of_subject = format!(
+            "cityHash64(subject_key) GLOBAL IN (SELECT cityHash64(subject_key) FROM {table} WHERE {exposures})"
+        );
+        let mut unit = String::new();
+        if let Some(name) = self.unit() {
+            let named = self.attribute(name);
+            let mut names_subject = "0".to_owned();
+            if query.is_per_unit {
+                names_subject = format!(
+                    "{named} GLOBAL IN (SELECT unit FROM {table} FINAL
+                       WHERE {exposures} AND unit != '' AND {is_in_phase}{is_chosen}){is_chosen}",
+                    is_in_phase = self.is_in_phase(),
+                    is_chosen = self.is_chosen()
+                );
+                is_of_subject += " OR names_subject";
+            }
+            unit = format!(
+                ", if(event = 0, unit, {named}) AS named_unit, event > 0 AND {names_subject} AS names_subject"
+            );
+        }
         let labels = self.per_breakdown(|n| {
             format!(
                 "{} AS label{n}",
@@ -190,19 +253,18 @@ impl Select<'_> {
                event = 0 AND {is_in_phase} AS is_exposed,
                event = 0 AND version < {from} AS is_earlier,
                is_earlier AND time_ms >= {late} AND time_ms <= {until} AS is_outdated,
-               {rank} AS rank{unit}{labels}
+               {rank} AS rank, {filter_results} AS filter_results{unit}{labels}
              FROM {table} FINAL
-             WHERE {is_counted}{is_trusted}
-               AND (experiment = '' AND metric IN ({events}) OR {is_exposure})",
+             WHERE {is_read} AND ({is_outcome} AND ({is_of_subject}) OR {is_exposure})",
+            events = list(self.events.iter().copied()),
+            filter_results = self.filter_results(),
             variants = list(query.variants.iter().map(String::as_str)),
             is_in_phase = self.is_in_phase(),
             rank = self.rank(),
             from = query.versions.start,
             late = query.started_ms + SKEW_MS,
             until = query.times.end(),
-            table = self.table,
-            is_counted = is_counted(&query.environment, self.epoch, &reads, &query.erased),
-            is_trusted = self.is_trusted(),
+            is_outcome = self.is_outcome(),
             is_exposure = self.is_exposure(),
         )
     }
@@ -214,7 +276,7 @@ impl Select<'_> {
         let keys = format!(
             "SELECT subject_key, max(is_earlier) AS has_earlier,
                arraySort(groupArray((time_ms, NOT (is_exposed AND named_unit != ''), named_unit,
-                 value, id_hash, event, served, is_exposed, is_outdated, rank{}))) AS key_events,
+                 value, id_hash, event, served, is_exposed, is_outdated, rank, filter_results, names_subject{}))) AS key_events,
                arrayMap(k -> NOT k.2, key_events) AS begins_visit,
                arrayMap(k -> k.3, key_events) AS named_units,
                arrayCumSum(begins_visit) AS visits,
@@ -233,15 +295,16 @@ impl Select<'_> {
         );
         format!(
             "SELECT subject_key, has_earlier AS is_earlier, pair.1 AS e,
-               if(pair.2, e.3, visit_unit) AS unit_name,
+               if(pair.2 OR e.12, e.3, visit_unit) AS unit_name,
                e.1 AS time_ms, e.4 AS value, e.5 AS id_hash, e.6 AS event, e.7 AS served,
-               e.8 AS is_exposed, e.9 AS is_outdated, e.10 AS rank{}
+               e.8 AS is_exposed, e.9 AS is_outdated, e.10 AS rank, e.11 AS filter_results{}
              FROM ({visits}) ARRAY JOIN visit_events AS pair",
-            self.per_breakdown(|n| format!("e.{} AS label{n}", 10 + n))
+            self.per_breakdown(|n| format!("e.{} AS label{n}", 12 + n))
         )
     }
 
-    /// A row for each subject. Its outcomes are tuples of time, value, unpaused time, and whether that was in a pause.
+    /// A row for each subject. Its outcomes are tuples of time, value, unpaused time, whether that was in a pause,
+    /// and the results of the filters.
     fn subjects(&self) -> String {
         let (events, unit, grouping) = match self.unit() {
             Some(_) => (
@@ -251,15 +314,7 @@ impl Select<'_> {
             ),
             None => (self.events(), "'' AS unit_name", "subject_key"),
         };
-        let excluded = self
-            .query
-            .selection
-            .iter()
-            .flat_map(|selection| &selection.excluded_keys);
-        let is_chosen = match list(excluded.map(String::as_str)) {
-            keys if keys.is_empty() => String::new(),
-            keys => format!(" AND subject_key NOT IN ({keys})"),
-        };
+        let is_chosen = self.is_chosen();
         let labels =
             self.per_breakdown(|n| format!("argMinIf(label{n}, rank, is_exposed) AS own_label{n}"));
         // An outcome that nodes of two releases have sent is in the table twice.
@@ -272,10 +327,10 @@ impl Select<'_> {
                own_ms > 0 AND NOT ({skips} AND max(is_earlier)){is_chosen} AS enrolled,
                minIf(served, is_exposed) AS lowest, maxIf(served, is_exposed) AS highest,
                minIf(rank, is_exposed) AS own_rank,
-               arraySort(groupArrayIf((time_ms, value, id_hash, event), event > 0)) AS sent,
+               arraySort(groupArrayIf((time_ms, value, id_hash, event, filter_results), event > 0)) AS sent,
                arrayMap((o, nth) -> if(nth = 1, o.4, 0), sent,
                  arrayEnumerateUniq(arrayMap(o -> o.3, sent))) AS kept_events,
-               arrayMap(o -> (o.1, o.2, {at_outcome}, {at_outcome} = {just_after}),
+               arrayMap(o -> (o.1, o.2, {at_outcome}, {at_outcome} = {just_after}, o.5),
                  sent) AS timed{labels}{outcomes}
              FROM ({events}) GROUP BY {grouping}",
             at_outcome = self.unpaused("o.1"),
@@ -288,8 +343,13 @@ impl Select<'_> {
     fn assigned(&self) -> String {
         let is_merged = self.query.is_per_unit;
         let over = |function, value: &str| aggregated(is_merged, function, value);
+        // A key that has only named the unit brings its outcomes, and nothing else.
+        let of_enrolled = |function, value: &str| match is_merged {
+            true => format!("{function}If({value}, enrolled)"),
+            false => value.to_owned(),
+        };
         let labels = self.per_breakdown(|n| match is_merged {
-            true => format!("argMin(own_label{n}, own_rank) AS first_label{n}"),
+            true => format!("argMinIf(own_label{n}, own_rank, enrolled) AS first_label{n}"),
             false => format!("own_label{n} AS first_label{n}"),
         });
         let outcomes = self.per_event(|n| {
@@ -311,17 +371,42 @@ impl Select<'_> {
                  {lowest} = {highest}, toInt32({lowest}) - 1, {MULTIPLE}) AS arm{labels}{outcomes}
              FROM ({subjects}){grouping}",
             key = over("min", "subject_key"),
-            first_ms = over("min", "own_ms"),
-            clock_ms = over("min", &self.unpaused("own_ms")),
+            first_ms = of_enrolled("min", "own_ms"),
+            clock_ms = of_enrolled("min", &self.unpaused("own_ms")),
             outdated = over("sum", "own_outdated"),
-            enrolled = over("min", "enrolled"),
-            lowest = over("min", "lowest"),
-            highest = over("max", "highest"),
+            enrolled = over("max", "enrolled"),
+            lowest = of_enrolled("min", "lowest"),
+            highest = of_enrolled("max", "highest"),
             subjects = self.subjects(),
             grouping = match is_merged {
-                true => " GROUP BY unit_name, if(enrolled AND unit_name != '', '', subject_key)",
+                true =>
+                    " GROUP BY unit_name, if((enrolled OR own_ms = 0) AND unit_name != '', '', subject_key)",
                 false => "",
             }
+        )
+    }
+
+    /// The same subjects from their activation on. The others are not enrolled.
+    fn activated(&self) -> String {
+        let Some(event) = &self.query.activation else {
+            return self.assigned();
+        };
+        let kept = format!(
+            "any_key, unit_name, outdated{}{}",
+            self.per_breakdown(|n| format!("first_label{n}")),
+            self.per_event(|n| format!("outcomes{n}"))
+        );
+        format!(
+            "SELECT {kept}, if(empty(activations), {NOT_ENROLLED}, exposed_arm) AS arm,
+               greatest(exposed_ms, arrayReduce('min', arrayMap(o -> o.1, activations))) AS first_ms,
+               greatest(exposed_clock_ms, arrayReduce('min', arrayMap(o -> o.3, activations))) AS clock_ms
+             FROM (
+               SELECT {kept}, arm AS exposed_arm, first_ms AS exposed_ms, clock_ms AS exposed_clock_ms,
+                 arrayFilter(o -> o.1 + {GRACE_MS} >= first_ms AND o.1 <= {until} AND NOT o.4, outcomes{n}) AS activations
+               FROM ({assigned}))",
+            until = self.query.times.end(),
+            n = self.event(event),
+            assigned = self.assigned()
         )
     }
 
@@ -369,24 +454,29 @@ impl Select<'_> {
                 format!("o.4 > {}", u8::from(measure.counts_in_pauses)),
                 Fate::Excluded,
             ),
+            (
+                self.has_filter_result(measure, FilterResult::LacksAttribute),
+                Fate::WithoutAttribute,
+            ),
+            (
+                self.has_filter_result(measure, FilterResult::Rejected),
+                Fate::FilteredOut,
+            ),
             ("o.2 = 0".into(), Fate::Zero),
             ("o.2 = 1".into(), Fate::One),
         ];
+        let possible = cases.into_iter().filter(|(test, _)| test != "0");
         format!(
             "arrayMap(o -> multiIf({}{}), outcomes{n})",
-            String::from_iter(cases.map(|(test, fate)| format!("{test}, {}, ", fate as u8))),
+            String::from_iter(possible.map(|(test, fate)| format!("{test}, {}, ", fate as u8))),
             Fate::OtherValue as u8,
-            n = self.event(measure)
+            n = self.event(measure.event)
         )
     }
 
     /// The name of that array.
     fn fates_name(&self, measure: Measure<'_>) -> String {
-        let at = self
-            .measures
-            .iter()
-            .take_while(|one| one.key != measure.key)
-            .count();
+        let at = self.position(measure);
         format!("fates{at}_{}", u8::from(measure.counts_in_pauses))
     }
 
@@ -403,7 +493,7 @@ impl Select<'_> {
         };
         let mut value = format!(
             "toFloat64(arraySum((o, fate) -> if({test}{above}, {amount}, 0), outcomes{}, {}))",
-            self.event(measure),
+            self.event(measure.event),
             self.fates_name(measure)
         );
         for (limit, function) in [
@@ -425,10 +515,9 @@ impl Select<'_> {
             .unwrap_or_default();
         let after = |one| self.value(one, &format!("fate <= {}", Fate::OtherValue as u8));
         let before = |one| {
-            self.value(
-                one,
-                &format!("o.1 >= {} AND o.1 < {}", lookback.start, lookback.end),
-            )
+            let passes = self.has_filter_result(one, FilterResult::Passes);
+            let Range { start, end } = lookback;
+            self.value(one, &format!("o.1 >= {start} AND o.1 < {end} AND {passes}"))
         };
         let mut fates = BTreeSet::new();
         let mut values = String::new();
@@ -448,16 +537,29 @@ impl Select<'_> {
                     value.as_deref().unwrap_or("toFloat64(1)")
                 );
             }
-            values += &format!(", clock_ms <= {} AS matured{n}", column.matured_ms());
+            let mut has_matured = format!("clock_ms <= {}", column.matured_ms());
+            for Range { start, end } in column.unobserved(self.query, self.silences) {
+                has_matured += &format!(" AND (clock_ms < {start} OR clock_ms >= {end})");
+            }
+            values += &format!(", {has_matured} AS matured{n}");
         }
         for (n, measure) in self.measures.iter().enumerate() {
-            for fate in 0..=Fate::Unmatched as u8 {
+            for fate in 0..=LAST_FATE {
                 values += &format!(
                     ", countEqual({}, {fate}) AS count{n}_{fate}",
                     self.fates_name(*measure)
                 );
             }
         }
+        let span = self.onset.span(self.query);
+        values += &self.per_event(|n| {
+            format!(
+                "length(outcomes{n}) AS seen{n}, arrayCount(o -> o.1 < {}, outcomes{n}) AS seen_early{n},
+                   arrayCount(o -> o.1 > {}, outcomes{n}) AS seen_late{n}",
+                span.start(),
+                span.end()
+            )
+        });
         let kept = format!(
             "any_key, unit_name, first_ms, outdated, arm{}",
             self.per_breakdown(|n| format!("first_label{n}"))
@@ -466,7 +568,7 @@ impl Select<'_> {
             "SELECT {kept}{values} FROM (SELECT {kept}, clock_ms{}{} FROM ({}))",
             self.per_event(|n| format!("outcomes{n}")),
             String::from_iter(fates),
-            self.assigned()
+            self.activated()
         )
     }
 
@@ -497,38 +599,27 @@ impl Select<'_> {
                 totals += &format!(", sumKahan({} * {})", values[row], values[column]);
             }
         }
-        let key = of_unit("min", "any_key");
-        let keys = |test: &str| {
-            format!(
-                "arrayStringConcat(arrayMap(k -> hex(k), groupArrayIf({SAMPLES_MAX})({key}, {test})), ',')"
-            )
-        };
-        totals += &format!(
-            ", sum({}), {}",
-            of_unit("sum", "outdated"),
-            keys(&format!("arm != {NOT_ENROLLED}"))
-        );
+        let mut counts = vec!["outdated".to_owned()];
         for n in 0..self.measures.len() {
-            let counts = Vec::from_iter(
-                (0..=Fate::Unmatched as u8).map(|fate| of_unit("sum", &format!("count{n}_{fate}"))),
-            );
-            totals.extend(counts.iter().map(|count| format!(", sum({count})")));
-            totals += &format!(
-                ", {}",
-                keys(&format!("{} > 0", counts[Fate::Unmatched as usize]))
-            );
+            counts.extend((0..=LAST_FATE).map(|fate| format!("count{n}_{fate}")));
+        }
+        for n in 1..=self.events.len() {
+            counts.extend(["seen", "seen_early", "seen_late"].map(|name| format!("{name}{n}")));
+        }
+        for count in counts {
+            totals += &format!(", sum({})", of_unit("sum", &count));
         }
         let by_unit = " GROUP BY division, label, arm, unit_name, if(unit_name = '', any_key, '')";
         format!(
             "SELECT division, if(division = 0, intDiv({unit_ms}, {DAY_MS}), 0) AS cohort,
-               hex(label), arm, {totals}, {held} FROM (
+               hex(label), arm, {totals}, {tally} FROM (
                SELECT division, label, arm{units} FROM ({measured})
                ARRAY JOIN [0{divisions}] AS division, [''{labels}] AS label
                WHERE division = 0 OR arm >= 0{grouping})
              GROUP BY division, cohort, label, arm
              ORDER BY sum({subjects}) DESC LIMIT {CELLS_MAX} BY division, cohort
                FORMAT TabSeparated",
-            held = self.held(),
+            tally = self.tally(Scope::AllEvents),
             measured = self.measured(),
             divisions = self.per_breakdown(|n| n.to_string()),
             labels = self.per_breakdown(|n| format!("first_label{n}")),

@@ -25,6 +25,11 @@ impl ClickHouse {
         let is_replicated = self.one_value(engine).await? == "Replicated";
         let setting = "SELECT count() FROM system.settings WHERE name = 'deduplicate_insert'";
         let knows_setting = self.one_value(setting.into()).await? == "1";
+        // A query's own limit replaces that of the profile, and so must not exceed it.
+        let limit = "SELECT value FROM system.settings WHERE name = 'max_execution_time'";
+        let seconds_max: f64 = self.one_value(limit.into()).await?.parse()?;
+        self.profile_seconds_max
+            .store(seconds_max.ceil() as u64, Ordering::Relaxed);
         self.has_replicated_database
             .store(is_replicated, Ordering::Relaxed);
         self.knows_deduplicate_insert

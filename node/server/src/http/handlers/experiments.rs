@@ -3,6 +3,7 @@
 //! Each action is one change set, conditional on the versions of the experiment and the policy that it read.
 
 mod results;
+mod size;
 
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 pub(crate) use self::results::results;
+pub(crate) use self::size::estimate;
 use super::write::{self, Submitted};
 use super::{ingest, pending};
 use crate::core::results::{Backend, Experiment, SumsError, verdict_reason};
@@ -143,8 +145,16 @@ impl Request {
         Ok(Answer::json(done.decided, json::text(&body)).etag(version))
     }
 
+    /// Waits for the event store, which opens after a node is ready. One that is still closed then reports that itself.
+    async fn await_store(&self, wait: Duration) -> Result<(), Problem> {
+        let opened = self.call.core()?.exposures().opened();
+        let _ = tokio::time::timeout(self.call.patience(wait)? * 3 / 4, opened).await;
+        Ok(())
+    }
+
     /// Whether this node now has every accepted event.
     async fn catch_up(&self) -> Result<bool, Problem> {
+        self.await_store(WAIT_DEFAULT).await?;
         Ok(self.call.core()?.sharing.catch_up(WAIT_DEFAULT).await)
     }
 
@@ -309,43 +319,69 @@ impl Request {
     }
 }
 
-pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
-    let request = Request::new(call).await?;
-    let mut body: api::ExperimentStart = request.body()?;
-    // A missing flag is refused below, unless this is a retry.
-    if let Ok(flag) = request.flag(&body.flag) {
-        let weighted = body
-            .weights
-            .iter_mut()
-            .flatten()
-            .map(|one| &mut one.variant);
-        for variant in weighted.chain([&mut body.control]) {
-            *variant = meant(&flag, variant).into();
+impl Request {
+    /// The body of a start, and the experiment that it would store.
+    fn proposed(&self) -> Result<(api::ExperimentStart, ExperimentConfig), Problem> {
+        let mut body: api::ExperimentStart = self.body()?;
+        // A missing flag is refused below, unless this is a retry.
+        if let Ok(flag) = self.flag(&body.flag) {
+            let weighted = body
+                .weights
+                .iter_mut()
+                .flatten()
+                .map(|one| &mut one.variant);
+            for variant in weighted.chain([&mut body.control]) {
+                *variant = meant(&flag, variant).into();
+            }
+        }
+        let auto_end = body.until.as_deref() == Some("auto");
+        let until_ms = body
+            .until
+            .as_deref()
+            .filter(|_| !auto_end)
+            .map(moment)
+            .transpose();
+        let until_ms = until_ms.map_err(|why| Problem::faults(&[Fault::new("/until", why)]))?;
+        let config = build!(ExperimentConfig {
+            until_ms,
+            auto_end,
+            stop_early: auto_end || body.stop_early == Some(true),
+            late_seconds: body.late_seconds,
+            one_time: body.one_time == Some(true),
+            per_unit: body.per_unit == Some(true),
+            flag: body.flag.clone(),
+            control: body.control.clone(),
+            metrics: body.metrics.clone(),
+            min_subjects: body.min_subjects,
+            description: body.description.clone(),
+            cuped_seconds: body.cuped_seconds,
+            activation: body.activation.clone(),
+            target_effect: body.target_effect
+        });
+        Ok((body, config))
+    }
+
+    /// A metric's key is easily taken for the name of its outcomes.
+    fn check_activation(&self, config: &ExperimentConfig) -> Result<(), Problem> {
+        let Some(name) = &config.activation else {
+            return Ok(());
+        };
+        match pennon_editing::stored::metric(&self.read.view, name) {
+            Some(metric) if metric.event(name) != name => {
+                let why = format!(
+                    "must name an outcome, and the metric {name} reads {}; use that name",
+                    metric.event(name)
+                );
+                Err(Problem::faults(&[Fault::new("/activation", why)]))
+            }
+            _ => Ok(()),
         }
     }
-    let auto_end = body.until.as_deref() == Some("auto");
-    let until_ms = body
-        .until
-        .as_deref()
-        .filter(|_| !auto_end)
-        .map(moment)
-        .transpose();
-    let until_ms = until_ms.map_err(|why| Problem::faults(&[Fault::new("/until", why)]))?;
-    let mut config = build!(ExperimentConfig {
-        until_ms,
-        auto_end,
-        stop_early: auto_end || body.stop_early == Some(true),
-        late_seconds: body.late_seconds,
-        one_time: body.one_time == Some(true),
-        per_unit: body.per_unit == Some(true),
-        flag: body.flag.clone(),
-        control: body.control.clone(),
-        metrics: body.metrics.clone(),
-        min_subjects: body.min_subjects,
-        description: body.description.clone(),
-        cuped_seconds: body.cuped_seconds,
-        target_effect: body.target_effect
-    });
+}
+
+pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
+    let request = Request::new(call).await?;
+    let (body, mut config) = request.proposed()?;
     let mut edit = request.edit(&config);
     if request.is_retry()? {
         return request.commit(&config, &edit, true).await;
@@ -366,8 +402,12 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
         .start(&request.flag(&body.flag)?, &body, !placeholders.is_empty())
         .map_err(|fault| Problem::faults(&[fault]))?;
     request.check_per_unit(&config, &edit)?;
+    request.check_activation(&config)?;
     if let Some(note) = request.check_end(&config, is_new)? {
         edit.note(Code::Note.warning(note));
+    }
+    if let Some(size) = request.size(&body, &config, &edit).await? {
+        edit.note(Code::Note.warning(size.text));
     }
     if let Some(warning) =
         request
@@ -478,7 +518,8 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
         edit.note(Code::Note.warning("the results are already final, and do not change".into()));
     }
     let is_settled = config.is_final() && !config.is_running();
-    if !is_settled {
+    // A later due time would make final results look early.
+    if !config.is_final() {
         config.late_seconds = late_seconds.or(config.late_seconds).or(Some(LATE_SECONDS));
     }
     // A ship after a stop leaves the sums alone, so that it can wait for an approval while they change.
@@ -503,9 +544,16 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
         let message = format!("the results are incomplete: {reason}");
         edit.note(Code::Note.warning(message));
     }
+    let results = request.results_at_stop(&config).await?;
+    let codes = results
+        .as_ref()
+        .and_then(|results| results.warning_codes.as_deref());
+    let is_stalled =
+        codes.is_some_and(|codes| codes.contains(&Code::StalledOutcomes.as_str().into()));
     if let Some((sums, phase)) = latest.zip(config.phases.last())
         && config.is_running()
         && !was_decided
+        && !is_stalled
         && !request.awaits_outcomes(&config)
         && !pending::is_deferred(&request.call)
         && !config.one_time
@@ -513,7 +561,7 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     {
         edit.note(warning);
     }
-    if let Some(results) = request.results_at_stop(&config).await? {
+    if let Some(results) = results {
         if results.comparisons.iter().any(|one| one.outcome == "worse") {
             edit.note(Code::Note.warning(results.verdict.text.clone()));
         }

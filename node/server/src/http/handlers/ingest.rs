@@ -3,6 +3,7 @@
 //! Each event has its own result, and a client resends it until it is accepted, a duplicate or rejected. A flood is
 //! refused before it is parsed (I10).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,9 +12,11 @@ use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Code, Fault, json_kind};
 use pennon_events::exposures::ExposureError;
+use pennon_events::exposures::attributes::KeptAttributes;
 use pennon_events::exposures::catalog::Catalog;
 use pennon_events::exposures::json::{EventRejection, Parsed, Parser};
 use pennon_events::exposures::names;
+use pennon_events::exposures::rate::Traffic;
 use pennon_events::exposures::reuse::{Reuse, Taken};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event, Stored};
@@ -29,6 +32,10 @@ use crate::http::framework::route::WAIT_DEFAULT;
 
 /// The time since a client first sent the same events.
 pub(crate) const TRIED_FOR: &str = "Pennon-Tried-For";
+/// Marks events that can wait for live uploads.
+pub(crate) const IMPORT: &str = "Pennon-Import";
+/// How long a request waits to learn of a filter that was written a moment ago.
+const CONFIRM_MAX: Duration = Duration::from_secs(1);
 /// The typical size of an event, by which an unparsable request is charged.
 const EVENT_LEN: usize = 100;
 
@@ -88,8 +95,12 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
     )
     .await?;
     charge_browser(0)?;
+    let traffic = match call.header(IMPORT)? {
+        Some("true") => Traffic::Import,
+        _ => Traffic::Live,
+    };
     let _permit = collector
-        .admit(environment.as_str(), core.now())
+        .admit(environment.as_str(), traffic, core.now())
         .map_err(|why| refused(&why))?;
     let parser = Parser {
         environment: environment.as_str().into(),
@@ -105,7 +116,7 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
         .as_ref()
         .map_or(call.body.len() / EVENT_LEN, Vec::len);
     charge_browser(len.max(call.body.len() / (10 * EVENT_LEN)))?;
-    collector.count(environment.as_str(), len, core.now());
+    collector.count(environment.as_str(), traffic, len, core.now());
     let parsed: Vec<Parsed> = parsed?;
 
     let catalog = |view| Catalog::new(view, &environment, from_browser, call.caller.application());
@@ -138,10 +149,24 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
         });
         sent.push((id, checked.err()));
     }
+    if len == 0 {
+        let kept = kept_attributes(call, |_| false).await?;
+        return Ok(build!(api::ExposuresTaken {
+            outcome_attributes: Some(kept.names())
+        }));
+    }
     if origin == Origin::DryRun {
         let mut checked = results(sent, &vec![Ok(Stored::New(0)); valid.len()], from_browser);
         checked.missing_values = missing.filter(|names| !names.is_empty());
         return Ok(checked);
+    }
+    let has_attributes = |event: &Event| event.is_outcome() && event.encoded_context().is_some();
+    if valid.iter().any(has_attributes) {
+        let keeps_all = |kept: &KeptAttributes| !valid.iter().any(|event| kept.drops_any_of(event));
+        let kept = kept_attributes(call, keeps_all).await?;
+        for event in &mut valid {
+            kept.apply(event);
+        }
     }
     let stored = core
         .sharing
@@ -149,6 +174,24 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
         .await
         .map_err(|why| refused(&why))?;
     Ok(results(sent, &stored, from_browser))
+}
+
+/// A dropped attribute is gone for good. So unless this node's own view `suffices`, the leader confirms it.
+async fn kept_attributes(
+    call: &Call,
+    suffices: impl Fn(&KeptAttributes) -> bool,
+) -> Result<Arc<KeptAttributes>, Problem> {
+    let core = call.core()?;
+    let environment = call.environment()?;
+    let own = core.exposures().kept_attributes(&core.view(), &environment);
+    if suffices(&own) {
+        return Ok(own);
+    }
+    Ok(match core.confirmed(CONFIRM_MAX).await {
+        Ok(view) => core.exposures().kept_attributes(&view, &environment),
+        // Events need no leader.
+        Err(_) => own,
+    })
 }
 
 /// `sent` has each event's id and why it was rejected; `stored` has the results of the others.

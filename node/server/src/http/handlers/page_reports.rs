@@ -10,12 +10,11 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Code, Decision, EnvironmentKey, Exposure, Fault, NOW, Snapshot, Subject};
-use pennon_events::exposures::json::ATTRIBUTES_MAX;
 use pennon_events::exposures::names;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::values::deserialize_with_pointer;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::clients::{self, Reports};
 use super::evaluate::{self, Asked};
@@ -41,7 +40,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         };
         Ok(ingest::store(call, batch).await?.results)
     };
-    let result = take(call, call.core()?.sharing.time_ms(), store).await?;
+    let core = call.core()?;
+    let environment = call.environment()?;
+    let kept = || core.exposures().kept_attributes(&core.view(), &environment);
+    let units = || Ok(kept().units.clone());
+    let mut result = take(call, core.sharing.time_ms(), units, store).await?;
+    result.outcome_attributes = Some(kept().names());
     Ok(Answer::text(
         StatusCode::OK,
         "application/json",
@@ -49,10 +53,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     ))
 }
 
-/// Derives the events of a report, and gives them to `store` with the age of the oldest.
+/// Derives the events of a report, and gives them to `store` with the age of the oldest. `unit_names` are the
+/// attributes of the context that say on which device, or in which other unit, an outcome happened.
 pub(super) async fn take<F: Future<Output = Result<Vec<api::ExposureResult>, Problem>>>(
     call: &Call,
     now_ms: u64,
+    unit_names: impl FnOnce() -> Result<BTreeSet<String>, Problem>,
     store: impl FnOnce(Vec<Value>, Option<Duration>) -> F,
 ) -> Result<api::PageReportResult, Problem> {
     let body = openfeature::parse_body(call)?;
@@ -70,10 +76,14 @@ pub(super) async fn take<F: Future<Output = Result<Vec<api::ExposureResult>, Pro
     let (subject, _) = openfeature::read_context(call, body)?;
     let outcomes = report.events.iter().filter(|event| event.flag.is_none());
     let outcome_ids = Vec::from_iter(outcomes.map(|event| event.id.clone()));
-    let units = match outcome_ids.is_empty() {
-        true => Value::Null,
-        false => units(call, &subject)?,
-    };
+    let mut units = Map::new();
+    if !outcome_ids.is_empty() {
+        for name in unit_names()? {
+            if let Some(unit) = subject.unit(&name) {
+                units.insert(name, unit.into());
+            }
+        }
+    }
     let oldest_ms = report.events.iter().map(|event| event.ago_ms).max();
 
     let plane = call.plane()?.clone();
@@ -119,20 +129,11 @@ pub(super) async fn take<F: Future<Output = Result<Vec<api::ExposureResult>, Pro
     Ok(build!(api::PageReportResult { rejected }))
 }
 
-/// The attributes of an outcome that say on which device, or in which other unit, it happened.
-fn units(call: &Call, subject: &Subject) -> Result<Value, Problem> {
-    let attributes = names::unit_attributes(&call.plane()?.view(), &call.environment()?);
-    let units = attributes
-        .iter()
-        .filter_map(|name| Some((name, subject.unit(name)?)));
-    Ok(units.take(ATTRIBUTES_MAX).collect())
-}
-
 /// Returns the events as `POST …/events` takes them, and the reads that are rejected.
 fn translate(
     asked: &Asked<'_>,
     sent: Vec<api::PageEvent>,
-    units: &Value,
+    units: &Map<String, Value>,
     now_ms: u64,
 ) -> (Vec<Value>, Vec<api::ExposureResult>) {
     let (mut events, mut rejected) = (Vec::new(), Vec::new());
@@ -140,9 +141,11 @@ fn translate(
     for event in sent {
         let at_ms = now_ms.saturating_sub(event.ago_ms);
         let Some(flag) = event.flag else {
+            let mut attributes = units.clone();
+            attributes.extend(event.attributes.unwrap_or_default());
             events.push(json!({
                 "id": event.id, "at": time(at_ms), "subject_key": subject.key(),
-                "metric": event.metric, "value": event.value, "attributes": units,
+                "metric": event.metric, "value": event.value, "attributes": attributes,
             }));
             continue;
         };

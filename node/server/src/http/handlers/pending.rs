@@ -574,6 +574,7 @@ pub(crate) async fn guards(call: Call) -> Result<Answer, Problem> {
                 call.app.integrations.prometheus.as_ref(),
                 object.key(),
                 &change,
+                guard::Reader::Viewer,
             )
             .await
         }

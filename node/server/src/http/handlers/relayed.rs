@@ -8,10 +8,11 @@ use http::header::{AUTHORIZATION, RETRY_AFTER, USER_AGENT};
 use pennon_client::api::{self, Operation, ops};
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_events::exposures::json::Parser;
+use pennon_events::exposures::names;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use super::ingest::{self, TRIED_FOR};
+use super::ingest::{self, IMPORT, TRIED_FOR};
 use super::{health, page_reports};
 use crate::http::App;
 use crate::http::framework::answer::Answer;
@@ -44,6 +45,7 @@ pub(crate) async fn forward(call: Call) -> Result<Answer, Problem> {
             "X-API-Key",
             USER_AGENT.as_str(),
             TRIED_FOR,
+            IMPORT,
         ]
         .iter()
         .any(|one| one.eq_ignore_ascii_case(name))
@@ -83,7 +85,14 @@ pub(crate) async fn page_report(call: Call) -> Result<Answer, Problem> {
     match &call.app.report_queue {
         Some(queue) if cannot_wait && call.caller.may_see_rules() => {
             let now_ms = call.plane()?.time_ms();
-            let mut result = page_reports::take(&call, now_ms, |events, _| {
+            // A relay has no experiments that have stopped.
+            let units = || {
+                Ok(names::unit_attributes(
+                    &call.plane()?.view(),
+                    &call.environment()?,
+                ))
+            };
+            let mut result = page_reports::take(&call, now_ms, units, |events, _| {
                 std::future::ready(enqueue(&call, queue, events))
             })
             .await?;

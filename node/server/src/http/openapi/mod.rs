@@ -28,7 +28,7 @@ use crate::http::framework::route::{
 };
 use crate::http::handlers::evaluate::{RECORD, TRIAL};
 use crate::http::handlers::exposures::MEDIA_TYPE_LINES;
-use crate::http::handlers::ingest::TRIED_FOR;
+use crate::http::handlers::ingest::{IMPORT, TRIED_FOR};
 use crate::http::handlers::write;
 use crate::http::routes::ROUTES;
 
@@ -208,6 +208,9 @@ fn parameters(route: &Route) -> Vec<Value> {
         let about = "The time since the first attempt that may have arrived. Events older than \
                      the deduplication window are rejected.";
         header(TRIED_FOR, false, about.into());
+        let about =
+            "With `true`, the events get only the part of the rate that other uploads leave.";
+        header(IMPORT, false, about.into());
     }
     if route.params().any(|param| param.name == "consistency") {
         let about = "Same as ?consistency=, which takes precedence.";

@@ -175,6 +175,15 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         tag: "experiments",
+        conditions: Conditions::Nothing,
+        ..derived(
+            ops::EstimateExperiment::SPEC,
+            "Estimate the subjects and the days that an experiment would need.",
+            |call| Box::pin(experiments::estimate(call)),
+        )
+    },
+    Route {
+        tag: "experiments",
         ..switch(
             ops::EditExperiment::SPEC,
             "Change the traffic or the analysis of an experiment.",

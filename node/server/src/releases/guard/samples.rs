@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use pennon_analysis::query::Query;
+use pennon_analysis::query::{Query, Silences};
 use pennon_analysis::sums::Summed;
 use pennon_raft_store::values::{PendingChange, Ramp};
 use tokio::time::Instant;
 
 use super::watched::{Evidence, Watched};
-use super::{GuardVerdict, Reading};
+use super::{GuardVerdict, Reader, Reading};
 use crate::core::Core;
 use crate::core::results::SumsError;
 
@@ -16,7 +16,12 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// How long one reading waits for ClickHouse before it uses this node's events.
 const CLICKHOUSE_MAX: Duration = Duration::from_secs(20);
 
-pub(super) async fn read(core: &Core, change: &PendingChange) -> Vec<Reading> {
+pub(super) async fn read(
+    core: &Core,
+    key: &str,
+    change: &PendingChange,
+    reader: Reader,
+) -> Vec<Reading> {
     let Some(ramp) = change
         .started_rollout()
         .filter(|ramp| !ramp.metrics().is_empty())
@@ -49,9 +54,18 @@ pub(super) async fn read(core: &Core, change: &PendingChange) -> Vec<Reading> {
     }
     let is_current = core.sharing.catch_up(CATCH_UP_MAX).await;
     let view = core.view();
+    let watched = Watched::new(&view, change, ramp, core.sharing.time_ms());
+    if reader == Reader::Viewer
+        && watched
+            .as_ref()
+            .is_ok_and(|watched| needs_clickhouse(core, watched))
+    {
+        let why = "the leader has not reported its reading of ClickHouse for this step yet";
+        let shared = core.leaders_readings(key, change).await;
+        return shared.unwrap_or_else(|| for_each(GuardVerdict::Waiting, why));
+    }
     let read = async {
-        let watched = Watched::new(&view, change, ramp, core.sharing.time_ms())?;
-        let readings = read_metrics(core, &watched, ramp).await;
+        let readings = read_metrics(core, &watched?, ramp).await;
         readings.map_err(|why| why.to_string())
     };
     let mut readings = read
@@ -72,7 +86,20 @@ pub(super) async fn read(core: &Core, change: &PendingChange) -> Vec<Reading> {
         reading.verdict = GuardVerdict::Waiting;
         reading.text = "this node could not copy the latest events from a majority".into();
     }
+    if reader == Reader::Watcher {
+        core.publish_readings(key, change, &readings);
+    }
     readings
+}
+
+fn needs_clickhouse(core: &Core, watched: &Watched<'_>) -> bool {
+    let environment = watched.environment();
+    // Summing reports a store that is not open.
+    let has_evicted = core
+        .exposures()
+        .store()
+        .is_ok_and(|store| store.evicted(environment).until_ms >= watched.started_ms());
+    has_evicted && core.sinks.has_clickhouse(environment)
 }
 
 async fn read_metrics(
@@ -152,7 +179,10 @@ async fn sum(
 async fn from_clickhouse(core: &Core, queries: &[Query]) -> Option<Vec<Summed>> {
     let (mut all, deadline) = (Vec::new(), Instant::now() + CLICKHOUSE_MAX);
     for query in queries {
-        let summed = core.clickhouse_sums(query, deadline).await.ok();
+        let summed = core
+            .clickhouse_sums(query, &Silences::new(), deadline)
+            .await
+            .ok();
         all.push(summed.filter(|summed| summed.sums.incomplete.is_empty())?);
     }
     Some(all)

@@ -2,7 +2,7 @@
 
 use pennon_analysis::moments::{self, Pair};
 use pennon_analysis::query::{self, Awaited, Query};
-use pennon_analysis::report::Report;
+use pennon_analysis::report::{Correction, Report};
 use pennon_analysis::statistics::{MISMATCH_P, SUBJECTS_MIN, sample_ratio_p};
 use pennon_analysis::sums::Summed;
 use pennon_editing::present::words::label;
@@ -197,6 +197,8 @@ impl<'a> Watched<'a> {
             summed,
             pauses: &[],
             is_exploratory: false,
+            correction: Correction::Nothing,
+            has_partial_audience: false,
             now_ms: self.now_ms,
         }
     }

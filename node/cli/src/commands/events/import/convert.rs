@@ -167,18 +167,21 @@ fn attributes(fields: &Fields) -> Result<Option<BTreeMap<String, String>>, Strin
         _ => return Err(r#"attributes must be a JSON object, such as {"country":"DE"}"#.into()),
     };
     for (field, value) in fields {
-        // In a file of both types, a plain column has values for outcomes too, but is meant for the exposures.
-        if let Some(name) = field
-            .strip_prefix(ATTRIBUTE)
-            .filter(|_| !is_outcome(fields))
-        {
+        if let Some(name) = field.strip_prefix(ATTRIBUTE) {
             values.insert(name.into(), value.clone());
         }
     }
     let mut attributes = BTreeMap::new();
     for (name, value) in values.into_iter().filter(|(_, value)| !value.is_null()) {
-        let text = text("an attribute", Some(&value))?;
-        attributes.insert(name, text.unwrap_or_default());
+        let text = match value {
+            // No attribute may cost an outcome, and the node ignores these too.
+            Value::Array(_) | Value::Object(_) if is_outcome(fields) => continue,
+            Value::Number(number) if is_outcome(fields) && number.is_f64() => {
+                number.as_f64().unwrap_or_default().to_string()
+            }
+            other => text("an attribute", Some(&other))?.unwrap_or_default(),
+        };
+        attributes.insert(name, text);
     }
     Ok(Some(attributes).filter(|attributes| !attributes.is_empty()))
 }

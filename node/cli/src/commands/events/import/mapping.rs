@@ -157,14 +157,18 @@ impl Mapping {
     /// Removes the fields of an outcome that only the name of a column has made a field of exposures.
     pub(super) fn keep_outcome(&self, fields: &mut Fields) {
         let is_mapped = self.explicit.contains_key("metric");
-        let is_exported = fields.get("type").is_some_and(|kind| kind == "outcome");
+        // Another tool's column of that name may hold anything.
+        let has_attributes = match fields.get("attributes") {
+            Some(Value::String(text)) => text.trim_start().starts_with('{'),
+            other => other.is_some_and(Value::is_object),
+        };
         // With the columns of an export, a row that has both a metric and a flag is a mistake.
         let is_foreign = |name: &str| {
             NOT_OF_OUTCOMES.contains(&name) && (is_mapped || !matches!(name, "type" | "flag"))
         };
         fields.retain(|name, _| {
             !is_foreign(name)
-                || is_exported && name == "attributes"
+                || has_attributes && name == "attributes"
                 || self.explicit.contains_key(name)
                 || self.constants.contains_key(name)
         });

@@ -411,7 +411,14 @@ fn a_mapped_metric_leaves_the_exposures_of_the_file_alone() {
 }
 
 #[test]
-fn an_outcome_that_is_not_from_an_export_ignores_attributes() {
+fn an_outcome_keeps_a_column_of_attributes_only_if_it_is_an_object() {
+    assert_eq!(
+        events(
+            "id,subject_key,metric,attributes\na,s,m,\"{\"\"size\"\":4}\"",
+            ""
+        ),
+        json!([{"id": "a", "subject_key": "s", "metric": "m", "attributes": {"size": "4"}}])
+    );
     assert_eq!(
         events("id,subject_key,metric,attributes\na,s,m,red", ""),
         json!([{"id": "a", "subject_key": "s", "metric": "m"}])

@@ -32,6 +32,8 @@ pub(super) struct Upload<'a> {
     printer: Option<EventWriter<Stdout>>,
     /// Whether a dry run has no node to ask.
     is_unchecked: bool,
+    /// The attributes that outcomes keep, once a node has said so, and those of the file's exposures.
+    expected_attributes: Option<Vec<String>>,
     pub(super) accepted: u64,
     pub(super) duplicate: u64,
     /// By event name, the earliest and the latest time of the new outcomes.
@@ -53,6 +55,7 @@ impl<'a> Upload<'a> {
             bytes: 0,
             printer,
             is_unchecked: false,
+            expected_attributes: None,
             accepted: 0,
             duplicate: 0,
             spans: BTreeMap::new(),
@@ -60,6 +63,7 @@ impl<'a> Upload<'a> {
     }
 
     pub(super) async fn add(&mut self, line: u64, event: &Event) -> Result<(), Failure> {
+        self.check_attributes(line, event);
         match json!(event).to_string().len() {
             BATCH_BYTES_MAX.. => self.report.reject(line, "the event is too large"),
             len => {
@@ -71,6 +75,27 @@ impl<'a> Upload<'a> {
             self.send().await?;
         }
         Ok(())
+    }
+
+    fn check_attributes(&mut self, line: u64, event: &Event) {
+        let Some(expected) = &mut self.expected_attributes else {
+            return;
+        };
+        for name in event.attributes.iter().flat_map(BTreeMap::keys) {
+            if expected.contains(name) {
+                continue;
+            }
+            // Exposures come first. In a file of both types, their columns have values for outcomes too.
+            if event.metric.is_none() {
+                expected.push(name.clone());
+                continue;
+            }
+            let warning = format!(
+                "the attribute {name} is not stored, because no metric's filter or experiment's unit names it; \
+                 create that before the import"
+            );
+            self.report.warn(line, 1, &warning);
+        }
     }
 
     pub(super) async fn send(&mut self) -> Result<(), Failure> {
@@ -94,6 +119,9 @@ impl<'a> Upload<'a> {
                 )));
             }
         };
+        if self.expected_attributes.is_none() {
+            self.expected_attributes = taken.outcome_attributes;
+        }
         let mut results = taken.results.into_iter();
         for (line, event) in lines.into_iter().zip(events.events) {
             let result = results.next().unwrap_or_default();
@@ -157,12 +185,12 @@ impl<'a> Upload<'a> {
                 true if self.is_unchecked => return Ok(ExposuresTaken::default()),
                 true => {
                     self.context
-                        .question(ops::CheckEvents::new(&self.environment, events))
+                        .question(ops::CheckEvents::new(&self.environment, events).import())
                         .await
                 }
                 false => {
                     self.context
-                        .question(ops::PostEvents::new(&self.environment, events))
+                        .question(ops::PostEvents::new(&self.environment, events).import())
                         .await
                 }
             };

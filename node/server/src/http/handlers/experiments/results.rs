@@ -34,6 +34,7 @@ pub(crate) async fn results(call: Call) -> Result<Answer, Problem> {
     job.exploratory_query(0)
         .map_err(|why| request.no_sums(&why))?;
     let results = if job.needs_events() {
+        request.await_store(SUMS_MAX).await?;
         job.is_current = request.catch_up().await?;
         request.computed(job.into()).await?
     } else {
