@@ -148,12 +148,22 @@ func (c *Client) WaitUntilFresh(ctx context.Context) error {
 
 // Track records an outcome for experiments. An invalid one counts as dropped.
 func (c *Client) Track(metric, subjectKey string) {
-	c.shared.Recorder.Track(metric, host.Valid(subjectKey), nil)
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), nil, nil)
 }
 
 // TrackValue records an outcome with a value, such as revenue.
 func (c *Client) TrackValue(metric, subjectKey string, value float64) {
-	c.shared.Recorder.Track(metric, host.Valid(subjectKey), &value)
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), &value, nil)
+}
+
+// TrackWith is Track with attributes. Only those that a metric's filter or an experiment's unit names are sent.
+func (c *Client) TrackWith(metric, subjectKey string, attributes map[string]any) {
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), nil, attributes)
+}
+
+// TrackValueWith is TrackValue with attributes.
+func (c *Client) TrackValueWith(metric, subjectKey string, value float64, attributes map[string]any) {
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), &value, attributes)
 }
 
 // Flush blocks until the events recorded so far are sent, or the context ends. It returns how many events were dropped

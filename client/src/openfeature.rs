@@ -100,6 +100,18 @@ impl Provider {
         self.client.track(metric, &self.subject(context), value);
     }
 
+    /// The same with attributes, as [`Client::track_with`].
+    pub fn track_with(
+        &self,
+        metric: &str,
+        context: &EvaluationContext,
+        value: impl Into<Option<f64>>,
+        attributes: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
+    ) {
+        self.client
+            .track_with(metric, &self.subject(context), value, attributes);
+    }
+
     fn subject(&self, context: &EvaluationContext) -> Subject {
         let (subject, ignored) = context::convert(context);
         for name in ignored {

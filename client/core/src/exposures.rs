@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use pennon_evaluator::{Decision, HOST, Snapshot, Subject, Version};
+use pennon_evaluator::{Attribute, Decision, HOST, Scalar, Snapshot, Subject, Version};
 use serde::Serialize;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -47,6 +47,9 @@ pub const EXPOSURE_WINDOW: Duration = Duration::from_secs(600);
 
 /// The longest subject key, in bytes, that is recorded.
 const SUBJECT_KEY_LEN_MAX: usize = 1_024;
+
+/// The longest attribute of an outcome that a node stores.
+const ATTRIBUTE_LEN_MAX: usize = 1_024;
 
 /// Which evaluations a client records as exposures. See
 /// `ClientBuilder::exposures`.
@@ -95,9 +98,29 @@ pub struct OutcomeEvent {
     /// The value, for a sum metric.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<f64>,
+    /// What the event was about. Only those that a metric or an experiment names leave the process.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, String>,
 }
 
-#[derive(Debug, Serialize)]
+/// The strings, numbers and booleans of a subject, for the clients whose host passes an outcome's attributes as one.
+pub fn outcome_attributes(subject: &Subject) -> BTreeMap<String, String> {
+    let texts = subject.attributes().filter_map(|(name, value)| {
+        let text = match &value {
+            Attribute::One(Scalar::String(text)) => text.clone(),
+            Attribute::One(Scalar::Boolean(value)) => value.to_string(),
+            // A whole number has all its digits, as the unit of an exposure does.
+            Attribute::One(Scalar::Number(number)) => {
+                subject.unit(name).unwrap_or_else(|| number.to_string())
+            }
+            Attribute::Many(_) => subject.unit(name)?,
+        };
+        Some((name.to_owned(), text))
+    });
+    texts.collect()
+}
+
+#[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Event {
     Exposure(ExposureEvent),
@@ -274,6 +297,18 @@ impl Recorder {
 
     /// Queues an outcome, or counts it as dropped.
     pub fn track(&self, metric: &str, subject: &Subject, value: Option<f64>) {
+        self.track_with(metric, subject, value, BTreeMap::new());
+    }
+
+    /// The same with attributes.
+    pub fn track_with(
+        &self,
+        metric: &str,
+        subject: &Subject,
+        value: Option<f64>,
+        mut attributes: BTreeMap<String, String>,
+    ) {
+        attributes.retain(|_, text| text.len() <= ATTRIBUTE_LEN_MAX);
         let is_valid = (1..=SUBJECT_KEY_LEN_MAX).contains(&subject.key().len())
             && metric.len() <= pennon_evaluator::KEY_LEN_MAX
             && value.is_none_or(f64::is_finite);
@@ -284,6 +319,7 @@ impl Recorder {
             metric: metric.to_owned(),
             subject_key: subject.key().to_owned(),
             value,
+            attributes,
         };
         self.push(slot, Event::Outcome(event));
     }

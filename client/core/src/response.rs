@@ -181,12 +181,16 @@ fn said(headers: &HeaderMap) -> Result<(Meta, u64), Error> {
 }
 
 /// Reads the successful response to an upload.
-pub fn outcomes(body: &[u8]) -> Result<Vec<Outcome>, Error> {
+pub fn upload_answer(body: &[u8]) -> Result<uploads::Answer, Error> {
     #[derive(Deserialize)]
     struct Outcomes {
         results: Vec<Outcome>,
+        outcome_attributes: Option<Vec<String>>,
     }
     let outcomes: Outcomes = serde_json::from_slice(body)
         .map_err(|e| Error::protocol(format!("invalid response to an exposure upload: {e}")))?;
-    Ok(outcomes.results)
+    Ok(match outcomes.outcome_attributes {
+        Some(names) => uploads::Answer::KeptAttributes(names),
+        None => uploads::Answer::Outcomes(outcomes.results),
+    })
 }

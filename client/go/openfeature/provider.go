@@ -63,9 +63,9 @@ func (p *Provider) Hooks() []openfeature.Hook { return nil }
 // Track implements openfeature.Tracker. The SDK cannot tell a value of 0 from none, so neither is sent.
 func (p *Provider) Track(_ context.Context, metric string, subject openfeature.EvaluationContext, details openfeature.TrackingEventDetails) {
 	if details.Value() == 0 {
-		p.client.Track(metric, subject.TargetingKey())
+		p.client.TrackWith(metric, subject.TargetingKey(), details.Attributes())
 	} else {
-		p.client.TrackValue(metric, subject.TargetingKey(), details.Value())
+		p.client.TrackValueWith(metric, subject.TargetingKey(), details.Value(), details.Attributes())
 	}
 }
 

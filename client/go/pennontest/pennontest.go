@@ -59,6 +59,8 @@ type Client struct {
 	isStale   bool
 	exposures []Exposure
 	outcomes  []Outcome
+
+	outcomeAttributes []map[string]string
 }
 
 // New makes a client that is closed when the test ends. Each flag is a value or a [Flag].
@@ -139,8 +141,19 @@ func (c *Client) Outcomes() []Outcome {
 	return slices.Clone(c.outcomes)
 }
 
+// OutcomeAttributes returns the attributes of each of the Outcomes, as text.
+func (c *Client) OutcomeAttributes() []map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.collect()
+	return slices.Clone(c.outcomeAttributes)
+}
+
 func (c *Client) collect() {
 	for event := c.shared.Recorder.Pop(); event != nil; event = c.shared.Recorder.Pop() {
+		if event.Exposure == nil {
+			c.outcomeAttributes = append(c.outcomeAttributes, event.Withheld)
+		}
 		switch {
 		case event.Exposure != nil:
 			c.exposures = append(c.exposures, Exposure{event.Flag, event.SubjectKey, event.Variant})

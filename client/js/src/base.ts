@@ -1,6 +1,6 @@
 import type { Core, Reply } from './core.js';
 import { Flags } from './flags.js';
-import type { Change, Status, SubjectKey } from './types.js';
+import type { Attributes, Change, Status, SubjectKey } from './types.js';
 
 /** What all clients have, whatever their runtime. */
 export abstract class BaseClient extends Flags {
@@ -39,9 +39,12 @@ export abstract class BaseClient extends Flags {
     return pinned;
   }
 
-  /** Queues an outcome for experiments. An invalid one counts as dropped. */
-  track(metric: string, subjectKey: SubjectKey, value?: number): void {
-    this.#core.track(metric, subjectKey, value);
+  /**
+   * Queues an outcome for experiments. An invalid one counts as dropped.
+   * Of the attributes, only those that a metric's filter or an experiment's unit names are sent.
+   */
+  track(metric: string, subjectKey: SubjectKey, value?: number, attributes?: Attributes): void {
+    this.#core.track(metric, subjectKey, value, attributes);
   }
 
   /** Calls back after a change, before its receipt is sent. Returns a function that unsubscribes. */

@@ -50,7 +50,8 @@ export type IoEvent =
   | { kind: 'failed'; id: number; message: string };
 
 export type TestEvent = { subject_key: string } & (
-  { flag: string; variant: string } | { metric: string; value?: number }
+  | { flag: string; variant: string }
+  | { metric: string; value?: number; attributes?: Record<string, string> }
 );
 
 export interface Reply {
@@ -331,10 +332,10 @@ export class Core {
     }
   }
 
-  track(metric: unknown, key: unknown, value: unknown): void {
+  track(metric: unknown, key: unknown, value: unknown, attributes: unknown): void {
     const hasValue = Number(value !== undefined && value !== null);
     const number = numberOf(value);
-    const length = writeSubject(this.#input, this.log, metric, key, undefined);
+    const length = writeSubject(this.#input, this.log, metric, key, attributes);
     this.#wasm.track(length, this.clock.now(), this.clock.unixMs, hasValue, number);
     this.#checkQueue();
   }

@@ -76,7 +76,8 @@ export class PennonProvider implements Provider {
   }
 
   track(name: string, context: EvaluationContext, details?: TrackingEventDetails): void {
-    this.client.track(name, context.targetingKey ?? '', details?.value);
+    const { value, ...attributes } = details ?? {};
+    this.client.track(name, context.targetingKey ?? '', value, attributes);
   }
 
   resolveBooleanEvaluation(

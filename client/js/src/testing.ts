@@ -16,6 +16,8 @@ export interface Outcome {
   metric: string;
   subjectKey: string;
   value?: number;
+  /** As text. */
+  attributes?: Record<string, string>;
 }
 
 /** A `Client` for application tests. It evaluates real snapshots of flags that are set from code, and connects to nothing. */
@@ -83,6 +85,7 @@ export class TestClient extends Client {
           metric: event.metric,
           subjectKey,
           ...('value' in event && { value: event.value }),
+          ...('attributes' in event && { attributes: event.attributes }),
         });
     }
   }

@@ -597,9 +597,9 @@ impl Connection {
                 Some(Event::Receipt { receipt, outcome })
             }
             Purpose::Upload(upload) => {
-                let read = |_| response::outcomes(body).map_err(Refusal::no_answer);
+                let read = |_| response::upload_answer(body).map_err(Refusal::no_answer);
                 let answer = match status.and_then(read) {
-                    Ok(outcomes) => Answer::Outcomes(outcomes),
+                    Ok(answer) => answer,
                     Err(refusal) => {
                         let at = &self.addresses[exchange.endpoint];
                         let message = format!("exposure upload failed: {} [{at}]", refusal.error);

@@ -16,6 +16,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use pennon_client_core::evaluation::Getter;
+use pennon_client_core::exposures::outcome_attributes;
 use pennon_client_core::platform::clock::Clock;
 use pennon_evaluator::Subject;
 
@@ -154,12 +155,14 @@ pub extern "C" fn check_queue() -> isize {
     })
 }
 
-/// Records an outcome. The metric takes the place of the flag.
+/// Records an outcome. The metric takes the place of the flag, and its attributes that of the subject's.
 #[unsafe(no_mangle)]
 pub extern "C" fn track(len: usize, now: f64, unix: f64, has_value: u32, value: f64) -> isize {
     with_subject(len, now, unix, |flags, metric, subject, _| {
         let value = (has_value != 0).then_some(value);
-        flags.recorder.track(metric, subject, value);
+        flags
+            .recorder
+            .track_with(metric, subject, value, outcome_attributes(subject));
         0
     })
 }

@@ -11,7 +11,7 @@ from typing import Any, Literal
 from . import _native, _process
 from ._flags import Flags
 from ._listener import Listener
-from ._types import Change, StalePolicy, Status, SubjectKey
+from ._types import Attributes, Change, StalePolicy, Status, SubjectKey
 
 # How long a client that starts from a cache waits for a node, in seconds.
 SETTLE_MAX = 1.0
@@ -153,10 +153,17 @@ class Client(Flags):
         return Flags(self._native.pin())
 
     def track(
-        self, metric: str, subject_key: SubjectKey, value: float | None = None
+        self,
+        metric: str,
+        subject_key: SubjectKey,
+        value: float | None = None,
+        attributes: Attributes = None,
     ) -> None:
-        """Queues an outcome for experiments. An invalid one counts as dropped."""
-        self._native.track(metric, subject_key, value)
+        """Queues an outcome for experiments. An invalid one counts as dropped.
+
+        Of the attributes, only those that a metric's filter or an experiment's unit names are sent.
+        """
+        self._native.track(metric, subject_key, value, attributes)
 
     def wait_for(self, version: int, timeout: float = 10.0) -> None:
         """Blocks until this version or a later one is applied, or raises TimeoutError."""

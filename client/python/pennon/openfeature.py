@@ -129,8 +129,9 @@ class PennonProvider(AbstractProvider):
         evaluation_context: EvaluationContext | None = None,
         tracking_event_details: TrackingEventDetails | None = None,
     ) -> None:
-        value = tracking_event_details.value if tracking_event_details else None
-        self._client.track(tracking_event_name, _key_of(evaluation_context), value)
+        details = tracking_event_details or TrackingEventDetails()
+        key = _key_of(evaluation_context)
+        self._client.track(tracking_event_name, key, details.value, details.attributes)
 
     def _resolve(
         self,

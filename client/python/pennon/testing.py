@@ -76,6 +76,11 @@ class TestClient(Client):
     def outcomes(self) -> list[Outcome]:
         return [Outcome(*event) for event in self._test.outcomes()]
 
+    @property
+    def outcome_attributes(self) -> list[dict[str, str]]:
+        """The attributes of each of the outcomes, as text."""
+        return self._test.outcome_attributes()
+
     def _replace(self, flag: str, definition: str | None) -> None:
         if change := self._test.replace(flag, definition):
             self._listener.changed(*change)

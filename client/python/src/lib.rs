@@ -16,6 +16,7 @@ use std::time::Duration;
 use pennon_client::testing::TestClient;
 use pennon_client::{Client, Freshness, Page, Pinned};
 use pennon_client_core::evaluation::Getter;
+use pennon_client_core::exposures::outcome_attributes;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PySet, PyString};
@@ -173,14 +174,23 @@ impl Flags {
         metric: &Bound<'_, PyAny>,
         key: &Bound<'_, PyAny>,
         value: Option<&Bound<'_, PyAny>>,
+        attributes: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
         let py = key.py();
         // The client counts a value that is not finite as dropped.
         let value = value.map(|value| value.extract().unwrap_or(f64::NAN));
-        let none = py.None().into_bound(py);
-        with_subject(metric, key, &none, &self.reported, |metric, subject| {
-            self.with_client(py, |client| client.track(metric, subject, value));
-        })
+        with_subject(
+            metric,
+            key,
+            attributes,
+            &self.reported,
+            |metric, subject| {
+                let attributes = outcome_attributes(subject);
+                self.with_client(py, |client| {
+                    client.track_with(metric, subject, value, attributes)
+                });
+            },
+        )
     }
 
     fn pin(&self, py: Python<'_>) -> Flags {

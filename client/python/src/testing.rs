@@ -1,5 +1,6 @@
 //! Sets the flags of `pennon.testing.TestClient`.
 
+use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
 
 use pennon_client::FlagKey;
@@ -59,6 +60,11 @@ impl TestFlags {
     fn outcomes(&self) -> Vec<(String, String, Option<f64>)> {
         let events = self.0.outcomes().into_iter();
         events.map(|e| (e.metric, e.subject_key, e.value)).collect()
+    }
+
+    fn outcome_attributes(&self) -> Vec<BTreeMap<String, String>> {
+        let events = self.0.outcomes().into_iter();
+        events.map(|outcome| outcome.attributes).collect()
     }
 }
 

@@ -590,6 +590,27 @@ impl Client {
     /// assert_eq!(flags.status().exposures.dropped, 1);
     /// ```
     pub fn track(&self, metric: &str, subject: &Subject, value: impl Into<Option<f64>>) {
+        self.track_with(metric, subject, value, [("", ""); 0]);
+    }
+
+    /// Records an outcome with attributes: those that metrics filter by, and the unit that an experiment buckets by.
+    ///
+    /// The client asks a node which attributes it stores, and sends no others. The subject's own are not sent.
+    ///
+    /// ```
+    /// use pennon_client::{Subject, testing::TestClient};
+    /// let (test, user) = (TestClient::new(), Subject::new("user-42"));
+    /// let attributes = [("category", "shoes".to_owned()), ("quantity", 2.to_string())];
+    /// test.track_with("purchase", &user, 49.9, attributes);
+    /// assert_eq!(test.outcomes()[0].attributes["quantity"], "2");
+    /// ```
+    pub fn track_with(
+        &self,
+        metric: &str,
+        subject: &Subject,
+        value: impl Into<Option<f64>>,
+        attributes: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
+    ) {
         if *self.shared.ended.borrow() {
             self.shared.late_outcome_warning.call_once(|| {
                 emit!(
@@ -599,7 +620,12 @@ impl Client {
                 )
             });
         }
-        self.shared.exposures.track(metric, subject, value.into());
+        let attributes = attributes
+            .into_iter()
+            .map(|(name, text)| (name.into(), text.to_string()));
+        self.shared
+            .exposures
+            .track_with(metric, subject, value.into(), attributes.collect());
     }
 
     /// Sends the exposures and outcomes recorded so far, waits until nodes have accepted or rejected each, and

@@ -330,11 +330,13 @@ async fn ask(
     }
     let body = http1::read_body(answer.into_body(), ANSWER_LEN_MAX).await;
     let body = body.map_err(Unsettled::lost)?;
-    let outcomes = response::outcomes(&body).map_err(|e| Unsettled::lost(e.at(endpoint)))?;
-    if let Some(why) = outcomes.iter().find_map(|one| one.detail.as_ref()) {
+    let answer = response::upload_answer(&body).map_err(|e| Unsettled::lost(e.at(endpoint)))?;
+    if let Answer::Outcomes(outcomes) = &answer
+        && let Some(why) = outcomes.iter().find_map(|one| one.detail.as_ref())
+    {
         emit!(warn, "a node rejected an event: {why}");
     }
-    Ok(Answer::Outcomes(outcomes))
+    Ok(answer)
 }
 
 /// What it means that exposures were not taken.

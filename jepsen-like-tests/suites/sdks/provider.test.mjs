@@ -326,6 +326,25 @@ test('track counts each pennonId once, and ignores other details', async (t) => 
   );
 });
 
+test('track sends only the details that a metric names, also from a page that closes', async (t) => {
+  const where = [{ attribute: 'category', op: 'in', values: ['shoes'] }];
+  const value = { kind: 'count', event: 'purchase', where };
+  await api('POST', 'changes', [{ op: 'put', kind: 'metric', key: 'shoes', value }]);
+  t.after(() => api('POST', 'changes', [{ op: 'delete', kind: 'metric', key: 'shoes' }]));
+  const page = await (await site.visitor(t)).open('/bare');
+  const sent = [];
+  page.on('request', (request) => sent.push(request.postData()));
+  const track = 'flags.track("purchase", { category: "shoes", email: "ada@example.com" })';
+  await reload(page, { targetingKey: 'filtered' });
+  await page.evaluate(`${track}, provider.flush()`);
+  await reload(page, { targetingKey: 'filtered' });
+  await page.evaluate(`${track}, dispatchEvent(new Event('pagehide'))`);
+  await until(async () => (await events('filtered')).length === 2);
+  for (const { attributes } of await events('filtered'))
+    assert.deepEqual(attributes, { category: 'shoes' });
+  assert.doesNotMatch(sent.join(), /email/);
+});
+
 test('track uses the key of its context', async (t) => {
   const page = await start(await (await site.visitor(t)).open('/bare'), {
     targetingKey: 'current',

@@ -8,6 +8,7 @@ import select
 import shutil
 import signal
 import socket
+import socketserver
 import threading
 
 import pytest
@@ -129,6 +130,49 @@ def test_polling(cluster, connect):
     version = cluster.flag("b")
     until(lambda: (client.status()["acknowledged"] or 0) >= version)
     assert client.is_enabled("b", "u")
+
+
+@contextlib.contextmanager
+def recording_proxy(address):
+    """Passes connections on to a node. Yields its URL, and what clients have sent."""
+    sent = bytearray()
+
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self):
+            host, port = address.split(":")
+            with socket.create_connection((host, int(port))) as node:
+                peers = {self.request: node, node: self.request}
+                while ready := select.select(list(peers), [], [], 30)[0]:
+                    if not (data := ready[0].recv(65_536)):
+                        return
+                    if ready[0] is self.request:
+                        sent.extend(data)
+                    peers[ready[0]].sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_address[1]}", sent
+        server.shutdown()
+
+
+@pytest.mark.core
+def test_only_named_attributes_of_an_outcome_leave_the_client(cluster, connect):
+    conditions = ["category in shoes", "quantity >= 2", "price < 10", "gift in true"]
+    options = [part for condition in conditions for part in ["--where", condition]]
+    cluster.run("metric create shoes --kind count --event order", *options)
+    named = {"category": "shoes", "quantity": 2, "price": 9.5, "gift": True}
+    others = {"email": "ada@example.com", "items": [1], "note": "x" * 5_000}
+    with recording_proxy(cluster.urls[0].removeprefix("http://")) as (url, sent):
+        client = connect([url])
+        client.track("order", "ada", 19.0, named | others)
+        client.track("order", "bob", None, others)
+        client.flush()
+        client.close()
+    stored = {"category": "shoes", "quantity": "2", "price": "9.5", "gift": "true"}
+    assert [one.get("attributes") for one in cluster.events()] == [stored, None]
+    assert b"shoes" in sent
+    assert b"email" not in sent
 
 
 @pytest.mark.core

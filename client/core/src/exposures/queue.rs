@@ -107,8 +107,17 @@ impl Queue {
 }
 
 fn text_len(event: &Event) -> u64 {
-    let len = match event {
-        Event::Outcome(outcome) => outcome.metric.len() + outcome.subject_key.len(),
+    let len: usize = match event {
+        Event::Outcome(outcome) => {
+            let attributes = outcome
+                .attributes
+                .iter()
+                .flat_map(|(name, text)| [name, text]);
+            let texts = [&outcome.metric, &outcome.subject_key]
+                .into_iter()
+                .chain(attributes);
+            texts.map(String::len).sum()
+        }
         Event::Exposure(exposure) => {
             let names = [&exposure.flag, &exposure.variant, &exposure.subject_key];
             let attributes = &exposure.attributes;

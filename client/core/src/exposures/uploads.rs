@@ -12,10 +12,13 @@
 //!                        └─── Pausing ◄──────────┘ no answer, no majority, too much: the next endpoint
 //! ```
 //!
+//! Before a batch whose outcomes have attributes, an empty one asks the node which of them it stores. No other is sent.
+//!
 //! Ids are 128 bits of the injected randomness and a number: no clock, no name of a host (D10).
 //!
 //! Left out: the queue (`exposures.rs`), connections (`sender.rs`).
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -64,6 +67,8 @@ pub struct Upload {
 pub enum Answer {
     /// A node says what became of events.
     Outcomes(Vec<Outcome>),
+    /// A node says which attributes of outcomes it stores.
+    KeptAttributes(Vec<String>),
     /// There was no answer, or one that says "later". Unless it was `unsent` the events may have been stored.
     Later {
         retry_after: Option<Duration>,
@@ -116,8 +121,15 @@ impl Settled {
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     Resting,
-    Sending { id: UploadId, since: Duration },
-    Pausing { until: Duration },
+    /// A question is an empty batch, which asks for the attributes that the node stores.
+    Sending {
+        id: UploadId,
+        since: Duration,
+        is_question: bool,
+    },
+    Pausing {
+        until: Duration,
+    },
 }
 
 /// An event with its id.
@@ -128,9 +140,21 @@ struct Numbered {
     is_outcome: bool,
     /// Whether it is an exposure with a unit or attributes.
     has_context: bool,
+    /// The attributes of an outcome, which are not in `json` until a node has said which it stores.
+    withheld: BTreeMap<String, String>,
 }
 
 impl Numbered {
+    fn disclose(&mut self, names: &[String]) {
+        let mut attributes = std::mem::take(&mut self.withheld);
+        attributes.retain(|name, _| names.contains(name));
+        if !attributes.is_empty() {
+            // `Uploads::add` wrote an object with an id.
+            self.json.pop();
+            self.json += &format!(r#","attributes":{}}}"#, Value::from_iter(attributes));
+        }
+    }
+
     /// Removes the time of an exposure that a node rejected for it. True if the exposure should be sent again.
     fn amend(&mut self, rejection: Option<Code>) -> bool {
         // `exposures` would use the node's time for a clock that is ahead, but `events` does so only without `at`.
@@ -248,12 +272,28 @@ impl Uploads {
         let is_plausible = |since: Duration| (1 << 30..1 << 37).contains(&since.as_secs());
         let time = time.filter(|time| time.duration_since(UNIX_EPOCH).is_ok_and(is_plausible));
         let at = time.map(|time| humantime::format_rfc3339_millis(time).to_string());
+        let mut withheld = BTreeMap::new();
+        let mut sent = Cow::Borrowed(event);
+        if matches!(event, Event::Outcome(outcome) if !outcome.attributes.is_empty())
+            && let Event::Outcome(outcome) = sent.to_mut()
+        {
+            withheld = std::mem::take(&mut outcome.attributes);
+        }
         // Texts, numbers and nothing else: it cannot fail.
-        let json = serde_json::to_string(&Sent { id: &id, event, at }).unwrap_or_default();
+        let json = serde_json::to_string(&Sent {
+            id: &id,
+            event: &sent,
+            at,
+        })
+        .unwrap_or_default();
         if self.batch.is_empty() {
             self.began = now;
         }
         self.size += json.len();
+        self.size += withheld
+            .iter()
+            .map(|(name, text)| name.len() + text.len())
+            .sum::<usize>();
         self.batch.push(Numbered {
             id,
             json,
@@ -262,6 +302,7 @@ impl Uploads {
                 Event::Exposure(one) => one.unit.is_some() || !one.attributes.is_empty(),
                 Event::Outcome(_) => false,
             },
+            withheld,
         });
     }
 
@@ -299,7 +340,7 @@ impl Uploads {
     /// Returns what to send now, if anything. The queue was looked at before.
     pub fn next(&mut self, now: Duration) -> Option<Upload> {
         match self.phase {
-            Phase::Sending { id, since } if now >= since.saturating_add(SEND_TIME_MAX) => {
+            Phase::Sending { id, since, .. } if now >= since.saturating_add(SEND_TIME_MAX) => {
                 let no_answer = Answer::Later {
                     retry_after: None,
                     unsent: false,
@@ -323,11 +364,19 @@ impl Uploads {
         if now < self.due_at() {
             return None;
         }
-        self.tried.get_or_insert(now);
         self.uploads += 1;
         let id = UploadId(self.uploads);
-        self.phase = Phase::Sending { id, since: now };
-        let events: Vec<&str> = self.batch.iter().map(|one| one.json.as_str()).collect();
+        let is_question = self.batch.iter().any(|one| !one.withheld.is_empty());
+        self.phase = Phase::Sending {
+            id,
+            since: now,
+            is_question,
+        };
+        let mut events = Vec::new();
+        if !is_question {
+            self.tried.get_or_insert(now);
+            events.extend(self.batch.iter().map(|one| one.json.as_str()));
+        }
         let needs_events = |one: &Numbered| one.is_outcome || one.has_context;
         Some(Upload {
             id,
@@ -343,16 +392,23 @@ impl Uploads {
 
     /// Takes the answer to an upload. That of one that was given up changes nothing.
     pub fn landed(&mut self, upload: UploadId, answer: Answer, now: Duration) {
-        let since = match self.phase {
-            Phase::Sending { id, since } if id == upload => since,
+        let (since, is_question) = match self.phase {
+            Phase::Sending {
+                id,
+                since,
+                is_question,
+            } if id == upload => (since, is_question),
             _ => return,
         };
         self.phase = Phase::Resting;
         match answer {
+            Answer::KeptAttributes(names) if is_question => self.disclose(&names),
+            // The node has named none.
+            Answer::Outcomes(_) if is_question => self.disclose(&[]),
             Answer::Outcomes(outcomes) if self.settle(&outcomes) => {
                 (self.failures, self.unknown) = (0, 0);
             }
-            Answer::Outcomes(_) => self.pause(None, now),
+            Answer::Outcomes(_) | Answer::KeptAttributes(_) => self.pause(None, now),
             Answer::Later {
                 retry_after,
                 unsent,
@@ -375,6 +431,12 @@ impl Uploads {
                     self.clear();
                 }
             }
+        }
+    }
+
+    fn disclose(&mut self, names: &[String]) {
+        for event in &mut self.batch {
+            event.disclose(names);
         }
     }
 

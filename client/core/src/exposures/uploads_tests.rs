@@ -241,6 +241,7 @@ fn a_batch_with_an_outcome_goes_to_the_events_route() {
         metric: "m".into(),
         subject_key: "s".into(),
         value: None,
+        attributes: BTreeMap::new(),
     };
     uploads.add(
         &(
@@ -303,8 +304,8 @@ fn an_exposure_from_the_future_is_sent_again_without_its_time() {
         {"id": ids(&first)[0], "outcome": "rejected", "code": "future-time", "detail": "any"},
         {"id": ids(&first)[1], "outcome": "accepted"},
     ]});
-    let outcomes = crate::response::outcomes(body.to_string().as_bytes()).unwrap();
-    uploads.landed(first.id, Answer::Outcomes(outcomes), now);
+    let answer = crate::response::upload_answer(body.to_string().as_bytes()).unwrap();
+    uploads.landed(first.id, answer, now);
     let second = uploads.next(now).unwrap();
     assert_eq!(shape(&second), ("events", vec!["unit", "attributes"]));
     assert_eq!(ids(&second), ids(&first)[..1]);
@@ -320,4 +321,34 @@ fn any_other_rejection_of_an_exposure_with_a_unit_is_final() {
     let first = send(&mut uploads, &mut now);
     uploads.landed(first.id, reject_first(&first, "unknown-field"), now);
     assert_eq!((uploads.settled().rejected, uploads.are_empty()), (1, true));
+}
+
+#[test]
+fn only_the_attributes_that_a_node_names_are_sent() {
+    let named = Answer::KeptAttributes(vec!["category".into(), "unused".into()]);
+    let shoes = serde_json::json!({"category": "shoes"});
+    for (answer, expected) in [(named, shoes), (Answer::Outcomes(Vec::new()), Value::Null)] {
+        let mut uploads = Uploads::new(1, rand::SeedableRng::seed_from_u64(1));
+        let attributes = [("category", "shoes"), ("email", "ada@example.com")];
+        let outcome = OutcomeEvent {
+            metric: "m".into(),
+            subject_key: "s".into(),
+            value: None,
+            attributes: attributes
+                .map(|(name, text)| (name.into(), text.into()))
+                .into(),
+        };
+        let mut now = ms(0);
+        uploads.add(&(Event::Outcome(outcome), None), now);
+        let question = send(&mut uploads, &mut now);
+        assert_eq!(
+            (question.collection, &*question.body),
+            ("events", r#"{"events":[]}"#)
+        );
+        uploads.landed(question.id, answer, now);
+        let batch = uploads.next(now).unwrap();
+        assert_eq!(batch.tried, None);
+        let body: Value = serde_json::from_str(&batch.body).unwrap();
+        assert_eq!(body["events"][0]["attributes"], expected);
+    }
 }

@@ -61,7 +61,7 @@ func (b batch) collection() string {
 
 func (b batch) size() (size int) {
 	for _, n := range b {
-		size += len(n.encoded) + 1
+		size += len(n.encoded) + n.withheldLen() + 1
 	}
 	return size
 }

@@ -35,13 +35,15 @@ type Event struct {
 	SubjectKey string   `json:"subject_key"`
 	Version    *uint64  `json:"version,omitempty"`
 	Value      *float64 `json:"value,omitempty"`
+	// Withheld has the attributes of an outcome until a node has said which of them it stores.
+	Withheld map[string]string `json:"-"`
 
 	unixMillis int64
 	next       *Event
 }
 
 func (e *Event) textLen() int64 {
-	length := len(e.Metric) + len(e.SubjectKey)
+	length := len(e.Metric) + len(e.SubjectKey) + e.withheldLen()
 	if e.Exposure != nil {
 		length += len(e.Flag) + len(e.Variant) + len(e.Experiment) + len(e.Unit)
 		for name, value := range e.Attributes {
@@ -49,6 +51,13 @@ func (e *Event) textLen() int64 {
 		}
 	}
 	return int64(length)
+}
+
+func (e *Event) withheldLen() (length int) {
+	for name, value := range e.Withheld {
+		length += len(name) + len(value)
+	}
+	return length
 }
 
 // Recorder is a bounded queue with many producers and one consumer.
@@ -111,11 +120,11 @@ func (r *Recorder) Expose(flag *eval.Node, d eval.Decision, subject eval.Subject
 	r.push(&parts.event)
 }
 
-// Track queues an outcome. value may be nil.
-func (r *Recorder) Track(metric, subjectKey string, value *float64) {
+// Track queues an outcome. value and attributes may be nil.
+func (r *Recorder) Track(metric, subjectKey string, value *float64, attributes map[string]any) {
 	isFinite := value == nil || math.Abs(*value) <= math.MaxFloat64
 	if r.reserve(isFinite && metric != "" && len(metric) <= metricLenMax && subjectKey != "" && len(subjectKey) <= subjectKeyLenMax) {
-		r.push(&Event{Metric: strings.Clone(metric), SubjectKey: strings.Clone(subjectKey), Value: value})
+		r.push(&Event{Metric: strings.Clone(metric), SubjectKey: strings.Clone(subjectKey), Value: value, Withheld: outcomeAttributes(attributes)})
 	}
 }
 

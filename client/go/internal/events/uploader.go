@@ -113,7 +113,7 @@ func (u *Uploader) Run(ctx context.Context) {
 		u.fill()
 		isIdle := len(u.batch) == 0
 		if !isIdle {
-			if pause := u.upload(ctx); pause > 0 {
+			if pause := u.askAndUpload(ctx); pause > 0 {
 				u.wait(ctx, pause, nil)
 				continue
 			}
@@ -152,24 +152,44 @@ func (u *Uploader) fill() {
 		}
 		u.numbered++
 		next := number(u.prefix+strconv.FormatUint(u.numbered, 10), event)
-		u.batch, size = append(u.batch, next), size+len(next.encoded)
+		u.batch, size = append(u.batch, next), size+len(next.encoded)+next.withheldLen()
 	}
 }
 
-// upload sends the batch once, and returns the pause before the next attempt.
+// askAndUpload sends the batch, after the question that its attributes need. It returns the pause before the next attempt.
+func (u *Uploader) askAndUpload(ctx context.Context) time.Duration {
+	isQuestion := u.batch.hasWithheld()
+	pause := u.upload(ctx)
+	if isQuestion && pause == 0 && len(u.batch) > 0 && !u.batch.hasWithheld() {
+		return u.upload(ctx)
+	}
+	return pause
+}
+
+// upload sends the batch once, or an empty one that asks which attributes the node stores.
 func (u *Uploader) upload(ctx context.Context) time.Duration {
 	if u.FirstEndpoint != nil && u.failures == 0 && u.notFound == 0 {
 		u.endpoint = u.FirstEndpoint()
 	}
 	now := clock.Now()
 	upload := Upload{Endpoint: u.endpoint, Collection: u.batch.collection(), Body: u.batch.body()}
+	isQuestion := u.batch.hasWithheld()
+	if isQuestion {
+		upload.Body = batch{}.body()
+	}
 	if u.firstTried != 0 {
 		upload.TriedFor = now - u.firstTried
 	}
 	limited, cancel := context.WithTimeout(ctx, sendTimeMax)
 	defer cancel()
 	response, mayHaveArrived, err := u.send(limited, upload)
-	if u.firstTried == 0 && (err == nil || mayHaveArrived) {
+	if isQuestion && err == nil {
+		if invalid := u.batch.disclose(response); invalid != nil {
+			return u.backOff(wire.Errorf(wire.Protocol, "invalid response to an upload: %w", invalid))
+		}
+		return 0
+	}
+	if !isQuestion && u.firstTried == 0 && (err == nil || mayHaveArrived) {
 		u.firstTried = now
 	}
 	if err == nil {

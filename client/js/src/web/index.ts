@@ -26,6 +26,12 @@ import {
   type ValueType,
 } from './values.js';
 
+/** A node stores no other attribute of an outcome. */
+function isScalar(value: unknown): boolean {
+  if (typeof value === 'string') return value.length <= 1024;
+  return typeof value === 'boolean' || Number.isFinite(value);
+}
+
 export { renderClient } from './render.js';
 export type { InitialFlags, WebStorage };
 
@@ -179,9 +185,13 @@ export class PennonWebProvider implements Provider {
   }
 
   /** Sends or stores the waiting events. A page does so by itself when it is hidden; an app calls this when it enters the background. */
-  async flush(): Promise<void> {
-    const leave = () =>
-      this.#reports.leave(this.#failures > 0 || globalThis.navigator?.onLine === false);
+  flush(): Promise<void> {
+    return this.#leave(false);
+  }
+
+  async #leave(isClosing: boolean): Promise<void> {
+    const isOutage = () => this.#failures > 0 || globalThis.navigator?.onLine === false;
+    const leave = () => this.#reports.leave(isOutage(), isClosing);
     // A page that closes cannot wait, but the storage may still add earlier reads and unsent events.
     await Promise.all([leave(), allSaved.then(leave)]);
     await allSaved;
@@ -199,7 +209,8 @@ export class PennonWebProvider implements Provider {
   /**
    * Records an outcome. Unlike the `track` of OpenFeature's client, it works before the provider is ready.
    * Without a `targetingKey`, the current context applies, and the second argument can be the details.
-   * Of the details, it uses `value`, and `pennonId`: a string or number, such as an order's id, that counts only once.
+   * The details have the `value`, and `pennonId`: a string or number, such as an order's id, that counts only once.
+   * The others are attributes. Only those that a metric's filter or an experiment's unit names are sent.
    */
   track(
     metric: string,
@@ -214,12 +225,14 @@ export class PennonWebProvider implements Provider {
       key && key !== this.#context.targetingKey ? plainContext(contextOrDetails) : this.#context;
     // Another tab may have read a flag under another key.
     this.#carryOver(context);
-    const value = details?.value;
-    const id = details?.pennonId as string | number | undefined;
+    const { value, pennonId, ...others } = details ?? {};
+    const id = pennonId as string | number | undefined;
+    const scalars = Object.entries(others).filter(([, one]) => isScalar(one));
+    const attributes = scalars.length > 0 ? Object.fromEntries(scalars) : undefined;
     if (!context.targetingKey && this.#isNew(' track'))
       warn('outcomes need a targetingKey in the context');
     if (value === undefined || Number.isFinite(value))
-      this.#reports.event(context, { metric, value }, String(id ?? ''));
+      this.#reports.event(context, { metric, value, attributes }, String(id ?? ''));
     else warn(`not recorded: the value of ${metric} is not a finite number`);
   }
 
@@ -333,7 +346,7 @@ export class PennonWebProvider implements Provider {
     if (event.type === 'pagehide' || (isHidden() && event.type === 'visibilitychange')) {
       if (event.type === 'pagehide') this.#changes?.close();
       else this.#changes?.leave();
-      void this.flush();
+      void this.#leave(true);
     } else if (event.type !== 'pageshow' || (event as PageTransitionEvent).persisted) {
       this.#changes?.join(!isHidden());
       void this.#refresh();

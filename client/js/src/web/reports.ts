@@ -19,7 +19,14 @@ const FINAL_STATUSES = [400, 413, 422];
 /** The unsent reports of each page, as JSON. */
 type Entries = Record<string, string | undefined>;
 
-type PageEvent = { flag: string; variant: string } | { metric: string; value?: number };
+type PageEvent =
+  | { flag: string; variant: string }
+  | { metric: string; value?: number; attributes?: Record<string, unknown> };
+
+interface ReportResult {
+  rejected: { id: string; detail: string }[];
+  outcome_attributes?: string[];
+}
 
 interface Count {
   flag: string;
@@ -52,6 +59,17 @@ function withAge<T extends { at: number }>({ at, ...event }: T) {
   return { ...event, ago_ms: Math.max(0, Date.now() - at) };
 }
 
+function hasAttributes({ events }: Report): boolean {
+  return events.some((event) => 'metric' in event && event.attributes);
+}
+
+/** An outcome with only the attributes that the node stores. */
+function disclosed<T extends PageEvent>(event: T, names: string[]): T {
+  if (!('metric' in event) || !event.attributes) return event;
+  const kept = Object.entries(event.attributes).filter(([name]) => names.includes(name));
+  return { ...event, attributes: kept.length > 0 ? Object.fromEntries(kept) : undefined };
+}
+
 /** The text itself if a node takes it as an id, or else a 64-bit hash. Ids must be the same in every release. */
 function toId(text: string): string {
   if (/^[\w.:-]{1,64}$/.test(text)) return text;
@@ -76,6 +94,9 @@ export class Reports {
   readonly #id = [Date.now(), Math.random(), Math.random()]
     .map((part) => part.toString(36).slice(2))
     .join('-');
+  /** The attributes that outcomes keep, as a node last told this page. */
+  #attributeNames?: string[];
+  #asking?: Promise<unknown>;
   #events = 0;
   #failures = 0;
   #timer?: ReturnType<typeof setTimeout>;
@@ -92,6 +113,8 @@ export class Reports {
       id: toId(id || `${this.#id}-${this.#events++}`),
       at: Date.now(),
     });
+    // A click on a link leaves no time to ask later.
+    if ('metric' in event && event.attributes && !this.#attributeNames) void this.#ask(context);
     this.#sendWithin(GATHER_MS);
   }
 
@@ -110,17 +133,19 @@ export class Reports {
   }
 
   /** Sends everything now. The requests outlive the tab. */
-  async #flush(): Promise<void> {
+  async #flush(isClosing = false): Promise<void> {
     clearTimeout(this.#timer);
     this.#dueAt = Infinity;
     this.#seal();
+    const withAttributes = [...this.#unsent.keys()].find(hasAttributes);
+    if (withAttributes && !isClosing) await this.#ask(withAttributes.context);
     const waiting = [...this.#unsent].filter(([, isInFlight]) => !isInFlight);
     await Promise.all(waiting.map(([report]) => this.#send(report)));
   }
 
   /** The tab may be about to close. The next page of this origin repeats outcomes and earlier reads, and during an outage all events. */
-  async leave(isOutage: boolean): Promise<void> {
-    const sent = this.#flush();
+  async leave(isOutage: boolean, isClosing: boolean): Promise<void> {
+    const sent = this.#flush(isClosing);
     const isKept = ({ events, earlierReads }: Report) =>
       isOutage || this.#failures > 0 || earlierReads || events.some((event) => 'metric' in event);
     const reports = [...this.#unsent.keys()].filter(isKept);
@@ -183,9 +208,44 @@ export class Reports {
     this.#timer = setTimeout(() => void this.#flush(), dueAt - Date.now());
   }
 
+  /** Asks with an empty report which attributes outcomes keep. The report that follows tells of a failure. */
+  #ask(context: EvaluationContext): Promise<unknown> {
+    return (this.#asking ??= this.#post(JSON.stringify({ context, events: [], counts: [] }))
+      .catch(() => undefined)
+      .finally(() => (this.#asking = undefined)));
+  }
+
+  async #post(body: string): Promise<ReportResult> {
+    const keepalive = body.length < KEEPALIVE_LEN_MAX;
+    const response = await this.#nodes.post<ReportResult>('page-reports', TIMEOUT_MS, {
+      body,
+      keepalive,
+    });
+    const names = response.body!.outcome_attributes ?? [];
+    if (String(names) !== String(this.#namesToSend()))
+      this.#withStorage((storage) => (storage[this.#namesKey] = JSON.stringify(names)));
+    this.#attributeNames = names;
+    return response.body!;
+  }
+
+  get #namesKey(): string {
+    return `attributes:${this.#nodes.name}`;
+  }
+
+  /** A page that closes before its first response has only what an earlier page was told. */
+  #namesToSend(): string[] {
+    let names = this.#attributeNames;
+    if (!names)
+      this.#withStorage(
+        (storage) => (names = JSON.parse(storage[this.#namesKey] ?? '[]') as string[]),
+      );
+    return names ?? [];
+  }
+
   async #send(report: Report): Promise<void> {
     this.#unsent.set(report, true);
-    const events = report.events.map(withAge);
+    const names = hasAttributes(report) ? this.#namesToSend() : [];
+    const events = report.events.map((event) => withAge(disclosed(event, names)));
     const body = JSON.stringify({
       context: report.context,
       events,
@@ -193,13 +253,8 @@ export class Reports {
       counts: Object.values(report.counts),
     });
     try {
-      const keepalive = body.length < KEEPALIVE_LEN_MAX;
-      const response = await this.#nodes.post<{ rejected: { id: string; detail: string }[] }>(
-        'page-reports',
-        TIMEOUT_MS,
-        { body, keepalive },
-      );
-      for (const { id, detail } of response.body!.rejected)
+      const { rejected } = await this.#post(body);
+      for (const { id, detail } of rejected)
         warn(
           `not recorded: ${JSON.stringify(events.find((event) => event.id === id) ?? id)}: ${detail}`,
         );

@@ -110,10 +110,11 @@ func (d *driver) call(method string, a arguments) (result any, err error) {
 	case "provider_details":
 		return d.providerDetails(a)
 	case "track":
+		attributes := argument[map[string]any](a, 3, nil)
 		if value := argument[*float64](a, 2, nil); value != nil {
-			d.client.TrackValue(argument(a, 0, ""), a.key(1), *value)
+			d.client.TrackValueWith(argument(a, 0, ""), a.key(1), *value, attributes)
 		} else {
-			d.client.Track(argument(a, 0, ""), a.key(1))
+			d.client.TrackWith(argument(a, 0, ""), a.key(1), attributes)
 		}
 	case "wait_for":
 		err = within(argument(a, 1, 10.0), func(ctx context.Context) error { return d.client.WaitFor(ctx, argument[uint64](a, 0, 0)) })

@@ -3,6 +3,7 @@ package pennon;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
@@ -99,12 +100,25 @@ public class Client extends Flags implements AutoCloseable {
 
   /** Queues an outcome for experiments. An invalid one counts as dropped. */
   public void track(String metric, Subject subject) {
-    recorder.track(metric, attributes(subject).key(), null);
+    recorder.track(metric, attributes(subject).key(), null, null);
   }
 
   /** As {@link #track(String, Subject)}, with the value for a sum metric. */
   public void track(String metric, Subject subject, double value) {
-    recorder.track(metric, attributes(subject).key(), value);
+    recorder.track(metric, attributes(subject).key(), value, null);
+  }
+
+  /**
+   * As {@link #track(String, Subject)}, with attributes. Only those that a metric's filter or an
+   * experiment's unit names are sent.
+   */
+  public void track(String metric, Subject subject, Map<String, ?> attributes) {
+    recorder.track(metric, attributes(subject).key(), null, attributes);
+  }
+
+  /** As {@link #track(String, Subject, Map)}, with the value for a sum metric. */
+  public void track(String metric, Subject subject, double value, Map<String, ?> attributes) {
+    recorder.track(metric, attributes(subject).key(), value, attributes);
   }
 
   /**

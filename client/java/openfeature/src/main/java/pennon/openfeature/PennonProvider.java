@@ -176,9 +176,10 @@ public final class PennonProvider extends EventProvider {
   public void track(String metric, EvaluationContext context, TrackingEventDetails details) {
     Optional<Number> value = details == null ? Optional.empty() : details.getValue();
     Subject subject = Values.subject(context);
+    Map<String, Object> attributes = Values.attributes(details);
     value.ifPresentOrElse(
-        number -> client.track(metric, subject, number.doubleValue()),
-        () -> client.track(metric, subject));
+        number -> client.track(metric, subject, number.doubleValue(), attributes),
+        () -> client.track(metric, subject, attributes));
   }
 
   @Override

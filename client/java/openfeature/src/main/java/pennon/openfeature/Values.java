@@ -2,6 +2,7 @@ package pennon.openfeature;
 
 import dev.openfeature.sdk.EvaluationContext;
 import dev.openfeature.sdk.ImmutableStructure;
+import dev.openfeature.sdk.Structure;
 import dev.openfeature.sdk.Value;
 import java.util.HashMap;
 import java.util.List;
@@ -31,6 +32,15 @@ final class Values {
               }
             });
     return subject.build();
+  }
+
+  /** The attributes of a tracking event's details, which may be null. */
+  static Map<String, Object> attributes(Structure details) {
+    Map<String, Object> attributes = new HashMap<>();
+    if (details != null) {
+      details.asUnmodifiableMap().forEach((name, value) -> attributes.put(name, plain(value, 0)));
+    }
+    return attributes;
   }
 
   /** Structure.asObjectMap would turn a long into a double. */

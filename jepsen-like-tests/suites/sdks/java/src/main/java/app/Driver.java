@@ -94,9 +94,9 @@ final class Driver {
               .forEach(n -> client.isEnabled(text(1), "user-" + n));
       case "track" -> {
         if (at(3) == null) {
-          client.track(text(1), Subject.of(at(2)));
+          client.track(text(1), Subject.of(at(2)), Json.object(at(4)));
         } else {
-          client.track(text(1), Subject.of(at(2)), number(3).doubleValue());
+          client.track(text(1), Subject.of(at(2)), number(3).doubleValue(), Json.object(at(4)));
         }
       }
       case "set_provider" ->

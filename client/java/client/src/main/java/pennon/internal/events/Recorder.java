@@ -1,5 +1,6 @@
 package pennon.internal.events;
 
+import java.util.Map;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -115,19 +116,21 @@ public final class Recorder {
     }
   }
 
-  public void track(String metric, String subjectKey, Double value) {
+  public void track(String metric, String subjectKey, Double value, Map<String, ?> given) {
     boolean isValid =
         metric != null
             && metric.length() <= METRIC_LENGTH_MAX
             && !subjectKey.isEmpty()
             && Texts.fits(subjectKey, SUBJECT_KEY_BYTES_MAX)
             && (value == null || Double.isFinite(value));
-    int length = isValid ? metric.length() + subjectKey.length() : 0;
+    Map<String, String> attributes = OutcomeAttributes.asText(given);
+    int length = OutcomeAttributes.length(attributes);
+    length += isValid ? metric.length() + subjectKey.length() : 0;
     if (reserve(isValid, length)) {
       // A lone surrogate would make the node reject the whole batch.
       enqueue(
           new Queued(
-              new OutcomeEvent(Texts.wellFormed(metric), subjectKey, value),
+              new OutcomeEvent(Texts.wellFormed(metric), subjectKey, value, attributes),
               System.currentTimeMillis(),
               length));
     }

@@ -5,6 +5,7 @@ import static pennon.internal.session.Nanos.NEVER;
 import static pennon.internal.session.Nanos.SECOND;
 
 import java.time.Instant;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -38,6 +39,10 @@ public final class Uploads {
   private final DoubleSupplier random;
   private final Losses losses;
   private final Map<String, Map<String, Object>> batch = new LinkedHashMap<>();
+
+  /** By id, the attributes of outcomes, until a node has said which of them it stores. */
+  private final Map<String, Map<String, String>> withheld = new HashMap<>();
+
   private long numbered;
   private int endpoint;
   private int bytes;
@@ -92,6 +97,11 @@ public final class Uploads {
       event.put("metric", outcome.metric());
       event.put("subject_key", outcome.subjectKey());
       event.put("value", outcome.value());
+      if (!outcome.attributes().isEmpty()) {
+        withheld.put(id, outcome.attributes());
+        // A character has up to three bytes.
+        bytes += 3 * OutcomeAttributes.length(outcome.attributes());
+      }
     }
     // A clock that was never set leaves the time to the node.
     long seconds = queued.unixMillis() / 1_000;
@@ -142,6 +152,10 @@ public final class Uploads {
     if (now < wakeAt()) {
       return null;
     }
+    // An empty batch asks which attributes the node stores.
+    if (!withheld.isEmpty()) {
+      return new Upload(endpoint, "events", -1, Json.write(Map.of("events", List.of())));
+    }
     long triedFor = firstTriedAt < 0 ? -1 : now - firstTriedAt;
     firstTriedAt = firstTriedAt < 0 ? now : firstTriedAt;
     lastTriedAt = now;
@@ -152,6 +166,25 @@ public final class Uploads {
         isPlain ? "exposures" : "events",
         triedFor,
         Json.write(Map.of("events", batch.values())));
+  }
+
+  /** Takes the response to the last upload. */
+  public void onResponse(Fields response, long now) {
+    if (withheld.isEmpty()) {
+      onResults(response.objects("results"), now);
+      return;
+    }
+    List<String> names =
+        response.has("outcome_attributes") ? response.texts("outcome_attributes") : List.of();
+    withheld.forEach(
+        (id, attributes) -> {
+          Map<String, String> kept = new HashMap<>(attributes);
+          kept.keySet().retainAll(names);
+          if (!kept.isEmpty()) {
+            batch.get(id).put("attributes", kept);
+          }
+        });
+    withheld.clear();
   }
 
   /** Takes the node's result for each event. Those without a known result are sent again. */
@@ -229,6 +262,7 @@ public final class Uploads {
     losses.add(cause, batch.size());
     settled += batch.size();
     batch.clear();
+    withheld.clear();
     clearIfEmpty();
   }
 
@@ -251,6 +285,6 @@ public final class Uploads {
   }
 
   private static boolean hasContext(Map<String, Object> event) {
-    return event.containsKey("unit") || event.containsKey("attributes");
+    return !isOutcome(event) && (event.containsKey("unit") || event.containsKey("attributes"));
   }
 }

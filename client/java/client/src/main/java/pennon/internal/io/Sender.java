@@ -197,7 +197,7 @@ final class Sender {
     Failure failure = response.failure();
     if (failure == null) {
       try {
-        uploads.onResults(Fields.of(Json.read(response.body())).objects("results"), clock.now());
+        uploads.onResponse(Fields.of(Json.read(response.body())), clock.now());
         lastFailure = null;
         isFailing = false;
         return;
