@@ -186,17 +186,64 @@ test('the list says that an experiment is paused, and its page which variant was
   await ui.sees('The variant true was shipped.');
 });
 
-test('the form offers one exposure per subject, and keeps the rest of the retention', async ({
+test('the form says how long a test needs, and follows the traffic slider', async ({
   page,
   ui,
   cluster,
 }) => {
   await furnish(cluster);
-  await cluster.write({ op: 'put', kind: 'retention', key: 'staging', value: { days: 120 } });
-  await ui.open('experiments/+');
-  await ui.unfold('Storage');
-  await ui.click('Keep one exposure per subject');
-  await ui.confirm('Save');
-  await expect(page.getByText('stores every exposure')).toBeHidden();
-  expect((await cluster.call('retentions/staging')).value).toEqual({ days: 120, repeats: false });
+  await ui.open('experiments/+/checkout');
+  await ui.choose('Primary metric', 'orders');
+  const estimate = page.getByRole('status', { name: 'Estimated length' });
+  await expect(estimate).toContainText('give a baseline and the daily subjects');
+  await ui.unfold('Baseline and daily subjects');
+  await ui.fill('Baseline %', '20');
+  await ui.fill('Daily subjects', '5000');
+  await expect(estimate).toContainText('about 12 days at 100% of the traffic');
+  await page.getByLabel('Slider for Traffic %').fill('10');
+  await expect(estimate).toContainText('it ends after 56 days at the latest');
+  await ui.inspect('experiment-size');
+  await ui.fill('Key', 'layout');
+  await ui.click('Start experiment');
+  await expect(page.getByRole('dialog')).toContainText('about 113 days at 10% of the traffic');
+});
+
+test('a filtered metric among activated subjects', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('metrics/+');
+  await ui.choose('Kind', 'sum');
+  await ui.click('Add a filter');
+  for (const [label, text] of [
+    ['Key', 'shoes'],
+    ['Event', 'order'],
+    ['Attribute', 'category'],
+    ['Values', 'shoes, boots'],
+  ])
+    await ui.fill(label, text);
+  await ui.inspect('metric-filter');
+  await ui.save();
+  await ui.open('experiments/+/checkout');
+  await ui.fill('Key', 'layout');
+  await ui.unfold('Analysis options');
+  await ui.fill('Activation event', 'cart');
+  await ui.click('Start experiment');
+  await ui.confirm('Start');
+  for (let part = 0; part < 4; part += 1) {
+    const events = Array.from({ length: 250 }, (_, at) => {
+      const n = 250 * part + at;
+      const subject = { id: `u${n}`, subject_key: `u${n}` };
+      const attributes = { category: n % 10 < 4 ? 'boots' : 'hats' };
+      return [
+        { ...subject, flag: 'checkout', variant: n % 2 ? 'on' : 'off', experiment: 'layout' },
+        { ...subject, metric: 'cart' },
+        { ...subject, metric: 'order', value: 27_200, attributes },
+      ].slice(0, n < 500 ? 3 : 1);
+    });
+    await cluster.call('environments/staging/events', { events: events.flat() });
+  }
+  await ui.click('Refresh');
+  await ui.sees('300 do not match the filter');
+  await expect(page.getByRole('cell', { name: '50.00%' })).toHaveCount(2);
+  await expect(page.getByRole('cell', { name: '10,880' })).toHaveCount(2);
+  await ui.inspect('experiment-activation');
 });

@@ -45,6 +45,7 @@ import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
 import { figures, outlook, recency, verdictText, verdictTone } from './results.js';
+import { sizeEstimate, sizeInputs } from './size.js';
 /** @import { Suggestions } from '../builder/suggestions.js' */
 /** @import { ExperimentConfig, ExperimentResults, FlagConfig, PauseRecord } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
@@ -243,8 +244,8 @@ function lengthCard(values) {
   );
 }
 
-/** @param {Json} values @param {string[]} segments @param {Suggestions} suggestions */
-function audienceCard(values, segments, suggestions) {
+/** @param {Json} values @param {string[]} segments @param {Suggestions} suggestions @param {HTMLElement} size */
+function audienceCard(values, segments, suggestions, size) {
   const conditions = h('div');
   /** @returns {HTMLElement} */
   const redraw = () => refill(conditions, conditionFields(values, segments, redraw, suggestions));
@@ -269,6 +270,7 @@ function audienceCard(values, segments, suggestions) {
         'The share of those subjects that takes part.',
       ),
     ),
+    size,
     folded(
       'Layer and holdout',
       setsAny(values, ['layer', 'holdout']),
@@ -283,41 +285,26 @@ function audienceCard(values, segments, suggestions) {
   );
 }
 
-/** Offers to drop repeated exposures, while the environment stores them. @param {Page} page */
-async function storageCard(page) {
-  const retentions = await page.store.list('retention');
-  const label = 'Keep one exposure per subject';
-  const save = () => {
-    const stored = retentions.get(page.env);
-    const body = [
-      {
-        op: 'put',
-        kind: 'retention',
-        key: page.env,
-        value: { ...stored?.value, repeats: false },
-        expected_version: stored?.version ?? 0,
-      },
-    ];
-    return act(page, page.env, path('changes'), {
-      title: `${label} in ${page.env}?`,
-      label: 'Save',
-      body,
-    });
-  };
-  return live(
-    page,
-    () =>
-      retentions.get(page.env)?.value.repeats !== false &&
-      folded(
-        'Storage',
-        false,
-        hint(
-          `${page.env} stores every exposure. Without repeats, experiments have the same results and fit about ten times the users, but counts and exports have fewer exposures.`,
-        ),
-        lackNotice(lackedEditor('*') ?? lackedEditor(page.env), 'Changing that') ||
-          row(button(label, save)),
-      ),
-  );
+/** The body of a start. @param {Json} values */
+function startBody(values) {
+  const { primary, weights, target, cupedDays, attributes, length, ends, assumed, ...body } =
+    values;
+  delete body.key;
+  if (length === LENGTHS[0]) body.until = 'auto';
+  if (length === LENGTHS[1])
+    Object.assign(body, { until: new Date(ends).toISOString(), stop_early: true });
+  if (body.when.length === 0) delete body.when;
+  body.target_effect = target && target / 100;
+  if (target) Object.assign(body, sizeInputs(assumed, primary));
+  body.cuped_seconds = cupedDays && Math.round(cupedDays * 86_400);
+  body.breakdowns = attributes
+    ?.split(',')
+    .map((/** @type {string} */ name) => name.trim())
+    .filter(Boolean);
+  body.metrics = [...new Set([primary, ...body.metrics])];
+  if ([...weights].some((one) => one.weight !== 1))
+    body.weights = [...weights].filter((one) => one.weight > 0);
+  return body;
 }
 
 /** @param {Page} page @param {string} [wanted] The flag from whose page the user came. */
@@ -339,7 +326,7 @@ async function creation(page, wanted = '') {
   }
   if (wanted && !keys.includes(wanted))
     return notice(`The flag ${wanted} does not exist, is archived, or is not yours to edit.`);
-  const [suggestions, storage] = await Promise.all([ruleSuggestions(page), storageCard(page)]);
+  const suggestions = await ruleSuggestions(page);
   // A flag or metric that merely sorts first would be easy to start by mistake.
   const initial = {
     primary: metrics.size === 1 ? sorted(metrics)[0].key : '',
@@ -349,35 +336,25 @@ async function creation(page, wanted = '') {
     target: 5,
     ...armsOf(wanted, flags),
   };
-  return keptForm(page.link('experiments', '+', wanted), initial, (kept) =>
-    creationForm(
+  return keptForm(page.link('experiments', '+', wanted), initial, (kept) => {
+    const size = sizeEstimate(page, kept.values, metrics, () => startBody(kept.values));
+    const element = creationForm(
       page,
       kept,
       variantsCard(page, kept.values, flags, keys),
-      audienceCard(kept.values, [...segments.keys()], suggestions),
+      audienceCard(kept.values, [...segments.keys()], suggestions, size.element),
       [...metrics.keys()],
-      storage,
-    ),
-  );
+    );
+    for (const name of ['input', 'change', 'click']) element.addEventListener(name, size.update);
+    return element;
+  });
 }
 
-/** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {HTMLElement} audience @param {string[]} metrics @param {HTMLElement} storage */
-function creationForm(page, { values, reset }, variants, audience, metrics, storage) {
+/** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {HTMLElement} audience @param {string[]} metrics */
+function creationForm(page, { values, reset }, variants, audience, metrics) {
   const start = async () => {
-    const { key, primary, weights, target, cupedDays, attributes, length, ends, ...body } = values;
-    if (length === LENGTHS[0]) body.until = 'auto';
-    if (length === LENGTHS[1])
-      Object.assign(body, { until: new Date(ends).toISOString(), stop_early: true });
-    if (body.when.length === 0) delete body.when;
-    body.target_effect = target && target / 100;
-    body.cuped_seconds = cupedDays && Math.round(cupedDays * 86_400);
-    body.breakdowns = attributes
-      ?.split(',')
-      .map((/** @type {string} */ name) => name.trim())
-      .filter(Boolean);
-    body.metrics = [...new Set([primary, ...body.metrics])];
-    if ([...weights].some((one) => one.weight !== 1))
-      body.weights = [...weights].filter((one) => one.weight > 0);
+    const { key } = values;
+    const body = startBody(values);
     const about = unsavedNotice(page.env, body.flag);
     const where = `${path('environments', page.env, 'experiments', key)}:start`;
     const written = await act(page, page.env, where, {
@@ -402,7 +379,6 @@ function creationForm(page, { values, reset }, variants, audience, metrics, stor
     start,
     row(field('Key', values, 'key', KEY), field('Hypothesis', values, 'description')),
     variants,
-    audience,
     card(
       'Metrics',
       row(explained(primary, 'It decides which variant wins.')),
@@ -414,9 +390,17 @@ function creationForm(page, { values, reset }, variants, audience, metrics, stor
         ),
     ),
     lengthCard(values),
+    audience,
     folded(
       'Analysis options',
-      setsAny(values, ['bucket_by', 'attributes', 'cupedDays', 'per_unit', 'one_time']),
+      setsAny(values, [
+        'bucket_by',
+        'activation',
+        'attributes',
+        'cupedDays',
+        'per_unit',
+        'one_time',
+      ]),
       row(
         explained(
           field('Split by', values, 'bucket_by', { placeholder: 'The subject key' }),
@@ -436,6 +420,10 @@ function creationForm(page, { values, reset }, variants, audience, metrics, stor
       ),
       row(
         explained(
+          field('Activation event', values, 'activation', { placeholder: 'None' }),
+          'Counts only subjects that report this event, such as opening the changed page.',
+        ),
+        explained(
           option('Means per bucketing value', values, 'per_unit'),
           'For example, compares revenue per company instead of per user.',
         ),
@@ -446,7 +434,6 @@ function creationForm(page, { values, reset }, variants, audience, metrics, stor
       ),
       hint('Exposures carry the values of the bucketing attribute and of the breakdowns.'),
     ),
-    storage,
     row(submit('Start experiment'), button('Discard', reset)),
   );
 }

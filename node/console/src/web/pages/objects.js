@@ -31,6 +31,7 @@ import {
 import { proceed, review } from '../ui/review.js';
 import { lackNotice, lackedEditor } from '../ui/rights.js';
 import { nextStep } from './overview.js';
+import { filterFields, filterText } from './metric-filter.js';
 /** @import { ValueOf } from '../routes.js' */
 /** @import { Json, Page } from '../store.js' */
 
@@ -92,7 +93,7 @@ const KINDS = {
     about: 'Outcomes that clients report, and that experiments compare.',
     initial: { kind: 'conversion' },
     cell: (value) =>
-      `${value.kind}${value.event ? ` of ${value.event}` : ''}${value.denominator ? ` per ${value.denominator}` : ''}, should ${value.direction ?? 'increase'}`,
+      `${value.kind}${value.event ? ` of ${value.event}` : ''}${filterText(value)}${value.denominator ? ` per ${value.denominator}` : ''}, should ${value.direction ?? 'increase'}`,
     fields: (value) => [
       explained(
         select('Kind', value.kind, ['conversion', 'count', 'sum'], (kind) => {
@@ -110,6 +111,7 @@ const KINDS = {
         field('Event', value, 'event', { placeholder: 'The key' }),
         'The name that your code reports.',
       ),
+      filterFields(value),
     ],
     rareNames: [
       'denominator',

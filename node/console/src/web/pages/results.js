@@ -5,10 +5,17 @@ import { h, shortTime } from '../dom.js';
 import { variantLabel } from '../ui/description.js';
 import { badge, card, hint, table } from '../ui/layout.js';
 import { intervalPlot, signed, timePlot } from '../ui/plots.js';
-/** @import { Breakdown, Comparison, ExperimentResults, FlagConfig, MetricResult, OutcomeCounts, Verdict } from '../openapi.js' */
+/** @import { Activation, Breakdown, Comparison, ExperimentResults, FlagConfig, MetricResult, OutcomeCounts, Verdict } from '../openapi.js' */
 
 /** @param {number} count */
 const grouped = (count) => count.toLocaleString();
+
+/** A mean or a difference, with its thousands grouped and at least four digits. @param {number} number */
+const amount = (number) =>
+  number.toLocaleString(
+    undefined,
+    Math.abs(number) >= 100 ? { maximumFractionDigits: 2 } : { maximumSignificantDigits: 4 },
+  );
 
 /** @param {Comparison} comparison */
 const liftOf = ({ relative_interval: interval, relative }) =>
@@ -23,7 +30,7 @@ function judged(comparison, limit) {
   const { outcome, detail, interval, variance_reduction: reduction } = comparison;
   const [lift, tone] = [liftOf(comparison), { better: 'yes', worse: 'no' }[String(outcome)] ?? ''];
   // Without a mean in the control, there is only the difference.
-  const difference = interval?.map((bound) => bound.toPrecision(3)).join(' to ');
+  const difference = interval?.map(amount).join(' to ');
   const figures = lift
     ? [h('b', null, signed(lift.estimate)), hint(lift.interval.map(signed).join(' to '))]
     : difference;
@@ -111,7 +118,7 @@ const isRate = ({ kind, denominator }) => kind === 'conversion' && !denominator;
 /** @param {MetricResult} result @param {number} [mean] */
 function meanText(result, mean) {
   if (mean === undefined) return '–';
-  return isRate(result) ? `${(100 * mean).toPrecision(4)}%` : mean.toPrecision(4);
+  return isRate(result) ? `${(100 * mean).toFixed(2)}%` : amount(mean);
 }
 
 /** @param {ExperimentResults} results @param {FlagConfig} [flag] */
@@ -164,6 +171,36 @@ function breakdownCard({ attribute, groups, omitted_subjects: omitted }, flag) {
   );
 }
 
+/** Who has activated, and the first metric among all exposed subjects. @param {Activation} activation @param {FlagConfig} [flag] */
+function activationCard({ event, rates, comparisons }, flag) {
+  const first = comparisons.filter((one) => one.metric === comparisons[0].metric);
+  const limit = limitOf(first);
+  return card(
+    `Activation by ${event}`,
+    table(
+      ['Variant', 'Exposed', 'Activated', 'Rate'],
+      rates.map(({ variant, exposed, activated, rate }) => [
+        variantLabel(flag, variant),
+        grouped(exposed),
+        grouped(activated),
+        rate === null ? '–' : `${(100 * rate).toFixed(2)}%`,
+      ]),
+    ),
+    hint(
+      'The other tables count only activated subjects. This one has all exposed subjects, from their exposure on. A verdict needs the same direction here. Unless the difference is clear here too, the other intervals also allow for the activation rates.',
+    ),
+    table(
+      ['Metric', 'Variant', 'Lift', '95% interval', 'Result'],
+      first.map((one) => [one.metric, variantLabel(flag, one.variant), ...judged(one, limit)]),
+    ),
+  );
+}
+
+/** @param {OutcomeCounts} counts */
+const filterHint = ({ filtered_out: rejected, without_attribute: lacking = 0 }) =>
+  rejected !== undefined &&
+  hint(`${grouped(rejected)} do not match the filter, and ${grouped(lacking)} lack its attribute`);
+
 /** @param {OutcomeCounts[]} outcomes */
 const outcomeCard = (outcomes) =>
   card(
@@ -172,7 +209,8 @@ const outcomeCard = (outcomes) =>
       ['Metric', 'Used', 'Too early', 'Too late', 'Matching no subject', 'Excluded or in a pause'],
       outcomes.map((one) => [
         [one.metric, one.complete_until && hint(`Complete until ${shortTime(one.complete_until)}`)],
-        ...[one.used, one.too_early, one.too_late, one.unmatched, one.excluded].map(grouped),
+        [grouped(one.used), filterHint(one)],
+        ...[one.too_early, one.too_late, one.unmatched, one.excluded].map(grouped),
       ]),
     ),
   );
@@ -210,6 +248,7 @@ export function figures(results, flag) {
         : 'Intervals are sequential: they are valid however often you look.',
     ),
     variantTable(results, flag),
+    results.activation && activationCard(results.activation, flag),
     h('div', { class: 'columns' }, timelines),
     breakdowns.map((one) => breakdownCard(one, flag)),
     outcomes && outcomeCard(outcomes),
