@@ -108,6 +108,30 @@ async fn export(cluster: &Cluster, at: usize) -> (usize, bool, Value) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_export_through_a_load_balancer_has_each_event_once() {
+    let (cluster, leader, _) = Cluster::upgraded().await;
+    for batch in 0..3 {
+        expose(&cluster, (leader + batch) % 3, batch as u32).await;
+    }
+    pause(2).await;
+    let mut subjects = Vec::new();
+    let mut after = String::new();
+    for at in (0..3).cycle() {
+        let path = format!("/v1/environments/production/events?limit=40{after}");
+        let page = cluster.get(at, &path).await;
+        let items = page["items"].as_array().unwrap().iter();
+        subjects.extend(items.map(|event| event["subject_key"].to_string()));
+        after = format!("&after={}", page["next"].as_str().unwrap());
+        if page["more"] == false {
+            break;
+        }
+    }
+    assert_eq!(subjects.len(), 300);
+    assert_eq!(std::collections::BTreeSet::from_iter(subjects).len(), 300);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_export_says_that_the_node_has_yet_to_copy_events() {
     let mut cluster = reset_while_a_voter_is_down().await;
     assert_eq!(export(&cluster, 0).await, (300, true, Value::Null));

@@ -66,7 +66,7 @@ impl fmt::Display for Cursor {
 }
 
 /// The kinds of events to read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Select {
     /// Exposures and outcomes.
     All,
@@ -91,7 +91,7 @@ impl Select {
 }
 
 /// Events in the order in which this node stored them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EventPage {
     /// Each with the cursor that continues after it.
     pub events: Vec<(Cursor, Event)>,
@@ -120,6 +120,12 @@ impl Exposures {
     /// The sequence number at which a cursor continues here, if it has a place in this store.
     pub fn position(&self, cursor: &Cursor) -> Option<u64> {
         cursor.places.iter().find_map(|place| self.resume(*place))
+    }
+
+    /// Whether the page that gave a cursor came from this store.
+    pub fn has_issued(&self, cursor: &Cursor) -> bool {
+        let latest = cursor.places.first();
+        latest.is_some_and(|place| self.resume(*place).is_some())
     }
 
     /// The sequence number after the last durable event.

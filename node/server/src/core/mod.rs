@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use crate::plane::DataPlane;
 use crate::webhook_queues::WebhookQueues;
 
+pub(crate) mod event_pages;
 mod eviction;
 mod experiment_health;
 pub(crate) mod guard_readings;

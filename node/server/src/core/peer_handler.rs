@@ -18,6 +18,7 @@ use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
 
 use super::Core;
+use super::event_pages::EventPageCall;
 use super::guard_readings::GuardReadingsCall;
 use crate::webhook_queues::WebhookQueueCall;
 
@@ -63,6 +64,7 @@ impl Handler for Core {
             ProcessReadsCall => process_reads,
             WebhookQueueCall => webhook_queue,
             GuardReadingsCall => guard_readings,
+            EventPageCall => event_page,
         }
     }
 
@@ -275,6 +277,10 @@ async fn process_reads(core: &Core, call: ProcessReadsCall) -> Served<ProcessRea
 async fn webhook_queue(core: &Core, call: WebhookQueueCall) -> Served<WebhookQueueCall> {
     let response = core.webhook_queues.serve(&call.json).await;
     response.map_err(bad_request)
+}
+
+async fn event_page(core: &Core, call: EventPageCall) -> Served<EventPageCall> {
+    Ok(core.serve_event_page(call).await)
 }
 
 async fn guard_readings(core: &Core, call: GuardReadingsCall) -> Served<GuardReadingsCall> {

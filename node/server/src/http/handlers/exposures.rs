@@ -8,13 +8,13 @@ use pennon_analysis::erased::Erased;
 use pennon_analysis::sums::describe;
 use pennon_client::api;
 use pennon_cluster::offload::EVENT_THREADS;
-use pennon_cluster::peer::messages::EventCopy;
 use pennon_evaluator::{EnvironmentKey, FlagKey};
 use pennon_raft_store::exposures::{self, Counted, Cursor, Event, EventPage, Exposures, Select};
 use serde::Serialize;
 
 use super::ingest::refused;
 use crate::core::Core;
+use crate::core::event_pages::{EventPageCall, NodePage};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -69,23 +69,30 @@ pub(super) async fn page<T: Serialize + 'static>(
     let lines = call
         .header("accept")?
         .is_some_and(|accept| accept.contains(MEDIA_TYPE_LINES));
-    let (limit, voters) = (call.limit()?, core.sharing.voters());
-    let is_behind = match (select, &after) {
-        (Select::All, None) => !core.sharing.catch_up(CATCH_UP_MAX).await,
-        _ => core.membership.events.copied() != EventCopy::Complete,
-    };
     let losses = Vec::from_iter(store.losses(read.key.as_str(), None).iter().map(describe));
+    let is_resumed = after.is_some();
+    let request = EventPageCall {
+        environment: read.key.to_string(),
+        select,
+        after: after.unwrap_or_default(),
+        limit: call.limit()?,
+    };
+    let has_caught_up = match select {
+        Select::All if !is_resumed => Some(core.sharing.catch_up(CATCH_UP_MAX).await),
+        _ => None,
+    };
+    let found = match is_resumed {
+        true => core.next_event_page(store, request).await,
+        false => core.own_event_page(store, request).await,
+    };
+    let NodePage {
+        mut page,
+        is_behind,
+    } = found.map_err(|why| Problem::internal(&why.to_string()))?;
+    let is_behind = has_caught_up.map_or(is_behind, |has_caught_up| !has_caught_up);
     let is_incomplete = is_behind || !losses.is_empty();
     let erased = Erased::of(&core.view());
     let rendered = EVENT_THREADS.run(core.blocking, move || {
-        let is_resumed = after.is_some();
-        let mut page = store.events(
-            read.key.as_str(),
-            select,
-            &after.unwrap_or_default(),
-            limit,
-            &voters,
-        )?;
         page.gap &= is_resumed;
         page.events
             .retain(|(_, event)| !erased.hides(&event.subject_key, event.time_ms));
@@ -94,11 +101,10 @@ pub(super) async fn page<T: Serialize + 'static>(
             true => items.map(|item| json::text(&item) + "\n").collect(),
             false => document(items.collect(), &page, Doubts { is_behind, losses }),
         };
-        Ok((text, page.next, page.gap))
+        (text, page.next, page.gap)
     });
     let (text, next, gap) = rendered
         .await
-        .flatten()
         .map_err(|why| Problem::internal(&why.to_string()))?;
     Ok(match lines {
         true => Answer::new(StatusCode::OK, MEDIA_TYPE_LINES, Body::from(text))
