@@ -29,6 +29,20 @@ fn exported(node: &Single) -> Vec<Value> {
 }
 
 #[test]
+fn a_column_that_a_filter_names_is_imported_with_the_files_decimal_mark() {
+    let node = node();
+    let create = "metric create large --kind count --event order --where";
+    node.run_with(create, &["unitCount >= 2", "--where", "size in 1,5"])
+        .exits(0);
+    let file = "id;subject_key;unitCount;size;email\n1;u;2,5;1,5;ada@example.com\n";
+    import(&node, "--set metric=order --decimal comma", file).exits(0);
+    assert_eq!(
+        exported(&node)[0]["attributes"],
+        json!({"unitCount": "2.5", "size": "1.5"})
+    );
+}
+
+#[test]
 fn a_warehouse_file_imports_from_a_gzip_pipe() {
     let node = node();
     let script = "printf ',Order,User,Created,Total\\n0,#1001,7,2026-03-01 13:00:00,49.9\\n' | gzip | \

@@ -27,7 +27,9 @@ async fn record(cluster: &Cluster, at: usize, subjects: std::ops::Range<usize>, 
     let mut events = Vec::new();
     for n in subjects {
         let (key, variant) = (n.to_string(), ["off", "on"][n % 2]);
-        events.push(json!({"id": key, "subject_key": key, "flag": "f", "variant": variant, "experiment": "trial"}));
+        events.push(json!({
+            "id": key, "subject_key": key, "flag": "f", "variant": variant, "experiment": "trial"
+        }));
         if n / 2 % 10 * 10 < [20, percent][n % 2] {
             events.push(json!({"id": key, "subject_key": key, "metric": "buy"}));
         }

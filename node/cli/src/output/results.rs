@@ -339,10 +339,15 @@ fn all_exposed(terminal: &Terminal, activation: &Activation) -> Vec<String> {
     };
     let scale = scale(activation.comparisons.iter(), metric);
     let rows = rows(&activation.variants, &activation.comparisons, 0, scale);
-    let title = shown(&format!("{metric} among all exposed subjects"));
+    let title = shown(&format!(
+        "{metric} among all exposed subjects, from their exposure on"
+    ));
     vec![
         format!("\n{}", terminal.paint(title, Paint::Bold)),
         terminal.table(&COLUMNS, rows),
+        "Unless these show a difference too, \
+         the intervals above also allow for the activation rates."
+            .into(),
     ]
 }
 
@@ -435,13 +440,13 @@ fn figures(comparison: &Comparison, scale: f64) -> [String; 3] {
         (Some([low, high]), _) => [
             percent(estimate.unwrap_or(f64::midpoint(low, high))),
             format!("{} to {}", percent(low), percent(high)),
-            plot([low, high], scale),
+            plot([low, high], estimate, scale),
         ],
         // The control's mean is 0, or too uncertain for a share of it.
         (None, Some([low, high])) => [
             format!("{:+.4}", f64::midpoint(low, high)),
             format!("{low:+.4} to {high:+.4}"),
-            plot([low, high], high.max(-low)),
+            plot([low, high], None, high.max(-low)),
         ],
         (None, None) => {
             let lift = estimate.map(percent);
@@ -468,13 +473,14 @@ fn amount(metric: &MetricResult, mean: f64) -> String {
 }
 
 /// An interval on an axis from `-scale` to `scale`. It touches the middle column only if it contains zero.
-fn plot(interval: [f64; 2], scale: f64) -> String {
+fn plot(interval: [f64; 2], estimate: Option<f64>, scale: f64) -> String {
+    let estimate = estimate.unwrap_or(f64::midpoint(interval[0], interval[1]));
     let half = HALF_WIDTH as f64;
     let column = |value: f64| (half + (value.abs() / scale * half).ceil().copysign(value)) as usize;
     let [low, high] = interval.map(column);
     (0..=2 * HALF_WIDTH)
         .map(|at| match (at == HALF_WIDTH, (low..=high).contains(&at)) {
-            _ if at == column(f64::midpoint(interval[0], interval[1])) => '●',
+            _ if at == column(estimate) => '●',
             (true, true) => '┿',
             (true, false) => '│',
             (false, true) => '━',

@@ -232,7 +232,8 @@ async fn an_estimate_reads_the_exposures_of_a_tracked_flag() {
         let at = ago(700 + n as u64 * 86_400 / 1_000);
         events.extend(exposures(n..n + 1, json!({"experiment": null, "at": at})));
         if n % 4 == 0 {
-            events.push(json!({"id": n.to_string(), "subject_key": n.to_string(), "metric": "buy", "at": at}));
+            let key = n.to_string();
+            events.push(json!({"id": key, "subject_key": key, "metric": "buy", "at": at}));
         }
     }
     send(&api, &events).await;

@@ -89,7 +89,10 @@ impl Import {
             }
             None => None,
         };
-        let exposed = reader.check().map_err(|why| self.unreadable(why))?;
+        let attributes = upload.expected_attributes.as_deref().unwrap_or_default();
+        let exposed = reader
+            .check(attributes)
+            .map_err(|why| self.unreadable(why))?;
         let names = upload.needing_values(&reader.without_value).await?;
         reader.require_values(names).map_err(Failure::usage)?;
         exposed.check(context, &self.env.env, &report).await;

@@ -90,7 +90,7 @@ pub(super) fn event(
         version,
         experiment: field("experiment")?,
         unit: field("unit")?,
-        attributes: attributes(fields)?,
+        attributes: attributes(fields, numbers)?,
     });
     if event.metric.is_none() && event.flag.is_none() {
         return Err(
@@ -155,7 +155,10 @@ fn number_text(name: &str, fields: &Fields) -> Result<Option<String>, String> {
     }
 }
 
-fn attributes(fields: &Fields) -> Result<Option<BTreeMap<String, String>>, String> {
+fn attributes(
+    fields: &Fields,
+    numbers: &Numbers,
+) -> Result<Option<BTreeMap<String, String>>, String> {
     let whole = match fields.get("attributes") {
         Some(Value::String(text)) if text.is_empty() => Ok(Value::Null),
         Some(Value::String(text)) => document::json(text),
@@ -167,9 +170,20 @@ fn attributes(fields: &Fields) -> Result<Option<BTreeMap<String, String>>, Strin
         _ => return Err(r#"attributes must be a JSON object, such as {"country":"DE"}"#.into()),
     };
     for (field, value) in fields {
-        if let Some(name) = field.strip_prefix(ATTRIBUTE) {
-            values.insert(name.into(), value.clone());
-        }
+        let Some(name) = field.strip_prefix(ATTRIBUTE) else {
+            continue;
+        };
+        // A filter compares numbers, so an outcome's cell is read with the file's decimal mark.
+        let number = match value {
+            Value::String(text) if text.contains(',') && is_outcome(fields) => {
+                numbers.parse(text).ok()
+            }
+            _ => None,
+        };
+        values.insert(
+            name.into(),
+            number.map_or_else(|| value.clone(), Value::from),
+        );
     }
     let mut attributes = BTreeMap::new();
     for (name, value) in values.into_iter().filter(|(_, value)| !value.is_null()) {

@@ -65,6 +65,8 @@ pub(super) struct Mapping {
     explicit: BTreeMap<String, String>,
     /// Those, and the columns that are named after a field.
     columns: BTreeMap<String, String>,
+    /// The columns that are named after an attribute that outcomes keep, by field.
+    attribute_columns: BTreeMap<String, String>,
     constants: Fields,
     /// The columns of the file, and the paths into them that `--map` names.
     seen: BTreeSet<String>,
@@ -120,9 +122,20 @@ impl Mapping {
             conditions: by_column,
             explicit,
             columns,
+            attribute_columns: BTreeMap::new(),
             constants: constants.collect(),
             seen: BTreeSet::new(),
         })
+    }
+
+    /// Reads these attributes of outcomes from the columns with their names. A recorded outcome cannot gain them later.
+    pub(super) fn expect_attributes(&mut self, names: &[String]) {
+        for name in names {
+            let field = format!("{ATTRIBUTE}{name}");
+            if !self.explicit.contains_key(&field) && !self.constants.contains_key(&field) {
+                self.attribute_columns.insert(field, normalized(name));
+            }
+        }
     }
 
     /// Whether a name marks the header of a CSV file.
@@ -152,6 +165,15 @@ impl Mapping {
             }
         }
         Ok(fields)
+    }
+
+    pub(super) fn add_attributes(&self, row: &Row, outcome: &mut Fields) -> Result<(), String> {
+        for (field, column) in &self.attribute_columns {
+            if let Some(value) = find(row, column)?.filter(|value| *value != "") {
+                outcome.insert(field.clone(), value.clone());
+            }
+        }
+        Ok(())
     }
 
     /// Removes the fields of an outcome that only the name of a column has made a field of exposures.
@@ -255,6 +277,7 @@ impl Mapping {
                 && !self
                     .columns
                     .values()
+                    .chain(self.attribute_columns.values())
                     .chain(self.conditions.keys())
                     .any(is_used)
         })

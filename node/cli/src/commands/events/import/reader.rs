@@ -116,7 +116,8 @@ impl<'a> EventReader<'a> {
     }
 
     /// Reads the whole file for its warnings, and for what the other passes need to know in advance.
-    pub(super) fn check(&mut self) -> io::Result<Exposed> {
+    pub(super) fn check(&mut self, outcome_attributes: &[String]) -> io::Result<Exposed> {
+        self.mapping.expect_attributes(outcome_attributes);
         let mut exposed = Exposed::default();
         let mut has_exposures = false;
         while let Some((line, row)) = self.next_row()? {
@@ -237,6 +238,7 @@ impl<'a> EventReader<'a> {
         }
         if convert::is_outcome(&fields) {
             self.mapping.keep_outcome(&mut fields);
+            self.mapping.add_attributes(row, &mut fields)?;
         }
         Ok(fields)
     }

@@ -20,7 +20,7 @@ fn try_read(file: impl AsRef<[u8]>, options: &str) -> Result<Vec<Numbered>, Stri
     let report = Report::new(Terminal::PLAIN, false);
     let all = || -> io::Result<_> {
         let mut reader = EventReader::new(Source::copy_of(file.as_ref())?, &options, &report)?;
-        reader.check()?;
+        reader.check(&[])?;
         std::iter::from_fn(|| reader.next_event().transpose()).collect()
     };
     all().map_err(|why| why.to_string())

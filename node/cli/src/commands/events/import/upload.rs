@@ -33,7 +33,7 @@ pub(super) struct Upload<'a> {
     /// Whether a dry run has no node to ask.
     is_unchecked: bool,
     /// The attributes that outcomes keep, once a node has said so, and those of the file's exposures.
-    expected_attributes: Option<Vec<String>>,
+    pub(super) expected_attributes: Option<Vec<String>>,
     pub(super) accepted: u64,
     pub(super) duplicate: u64,
     /// By event name, the earliest and the latest time of the new outcomes.
