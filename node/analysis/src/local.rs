@@ -4,6 +4,7 @@
 
 mod activation;
 mod arrivals;
+mod expected;
 mod subjects;
 
 use std::collections::BTreeMap;

@@ -171,7 +171,7 @@ pub struct Measure<'a> {
     /// A subject that was first exposed after this unpaused time has not matured.
     pub(crate) matured_ms: u64,
     /// How long after its first exposure a subject matures.
-    wait_ms: u64,
+    pub(crate) wait_ms: u64,
     /// Whether the outcomes of an open window count during a pause.
     pub counts_in_pauses: bool,
 }

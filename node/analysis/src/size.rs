@@ -34,6 +34,7 @@ pub struct Proposal {
     pub wait_ms: u64,
     /// Whether the windows stay open after the end.
     pub is_one_time: bool,
+    pub has_activation: bool,
     pub target_effect: f64,
     /// Each variant's fraction of the subjects, the control first.
     pub shares: Vec<f64>,
@@ -123,17 +124,22 @@ impl Proposal {
         let others = &self.shares[1..];
         let pair = [self.shares[0], others.iter().copied().reduce(f64::min)?];
         let pair_share = pair[0] + pair[1];
-        // The variance grows with the mean, and the test uses that of both variants.
+        // The variance grows with the mean. The test takes the larger of the pooled variance, in which the larger
+        // variant weighs more, and the separate ones, in which the smaller variant does.
         let change = match self.metric.direction {
             MetricDirection::Increase => self.target_effect,
             MetricDirection::Decrease => -self.target_effect,
         };
-        let growth = 1.0 + change * pair[1] / pair_share;
+        let growth = 1.0 + f64::max(change * pair[0], change * pair[1]) / pair_share;
         let mut variance = baseline.variance * growth;
         let mut per_variant = self.min_subjects as f64;
         if self.is_rate() && baseline.mean * growth < 1.0 {
             variance *= (1.0 - baseline.mean * growth) / (1.0 - baseline.mean);
             per_variant = per_variant.max(CONVERSIONS_MIN / baseline.mean.min(1.0 - baseline.mean));
+        }
+        // The interval also allows for the uncertain activation rates. That adds this much if few subjects activate.
+        if self.has_activation {
+            variance += baseline.mean.powi(2);
         }
         let difference = self.target_effect * baseline.mean;
         let fixed = fixed_sample(variance, difference, pair, others.len());
@@ -165,9 +171,14 @@ impl Proposal {
     }
 
     fn noun(&self) -> String {
+        let activated = if self.has_activation {
+            "activated "
+        } else {
+            ""
+        };
         match &self.unit {
-            Some(unit) => format!("values of {unit}"),
-            None => "subjects".into(),
+            Some(unit) => format!("{activated}values of {unit}"),
+            None => format!("{activated}subjects"),
         }
     }
 
@@ -216,8 +227,12 @@ impl Proposal {
         );
         if let Some(available) = self.days_available().filter(|available| *available < days) {
             size.ends_too_soon = Some(true);
+            let end = match self.ending {
+                Ending::Automatic => "a later time as its end",
+                _ => "a later end",
+            };
             size.text += &format!(
-                "; it ends after {} at the latest, so choose more traffic, a larger target effect or a later end",
+                "; it ends after {} at the latest, so choose more traffic, a larger target effect or {end}",
                 day_count(available.round())
             );
         }
@@ -231,6 +246,12 @@ impl Proposal {
         };
         let percent = (1e4 * self.audience.traffic).round() / 100.0;
         let mut text = format!("{bound} {} at {percent}% of the traffic", day_count(days));
+        if self.wait_ms >= DAY_MS {
+            text += &format!(
+                " ({} of them for the last window)",
+                in_days(self.wait_ms).ceil()
+            );
+        }
         if self.ending == Ending::Automatic && days <= in_days(AUTO_MAX_MS) {
             let open_days = if self.is_one_time {
                 in_days(self.wait_ms)

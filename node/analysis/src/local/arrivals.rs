@@ -1,4 +1,4 @@
-//! Notices outcomes that have stopped arriving, that have a gap, or that are misdated.
+//! Notices outcomes that have stopped arriving, that lag, that have a gap, or that are misdated.
 //!
 //! It reads only first exposures, so it finds the same in an environment that keeps no repeats.
 
@@ -9,6 +9,7 @@ use std::ops::Range;
 use pennon_editing::time::in_words;
 
 use super::Phase;
+use super::expected::ExpectedOutcomes;
 use crate::query::{GRACE_MS, Measure, NEVER_MS};
 use crate::sums::{Arrivals, DAY_MS};
 
@@ -18,6 +19,9 @@ const SILENCE_MIN_MS: u64 = 3_600_000;
 const WEEKEND_MS: u64 = 3 * DAY_MS;
 /// Of so many expected outcomes, none arrives by chance once in 22,000 times.
 const EXPECTED_MIN: f64 = 10.0;
+/// How far back, and in which steps, the start of a lag is sought.
+const LAG_MAX_MS: u64 = 14 * DAY_MS;
+const LAG_STEP_MS: u64 = DAY_MS / 4;
 const EARLY_MIN: i64 = 20;
 
 impl Phase<'_> {
@@ -29,21 +33,36 @@ impl Phase<'_> {
         let mut arrivals = Arrivals::default();
         for measure in measures {
             let event = measure.event;
-            let mut silences = self.gaps(measure);
+            let expected = ExpectedOutcomes::new(self, measure);
+            let mut silences = self.gaps(measure, &expected);
             for gap in &silences {
                 arrivals.stalled.push(format!(
-                    "there is no outcome of {event} from {} to {}, although some were to be expected; \
-                     subjects whose window overlaps that time do not count, so import the missing ones",
+                    "there is no outcome of {event} from {} to {}, although some were to be \
+                     expected; subjects whose window overlaps that time do not count, \
+                     so import the missing ones",
                     in_words(gap.start),
                     in_words(gap.end)
                 ));
             }
-            if let Some(last_ms) = self.stalled_since(measure) {
-                silences.push(last_ms..NEVER_MS);
+            let stalled_ms = self.stalled_since(measure, &expected);
+            let lagging_ms = self.lagging_since(measure, &expected);
+            let earliest_ms = stalled_ms.into_iter().chain(lagging_ms).min();
+            silences.extend(earliest_ms.map(|since_ms| since_ms..NEVER_MS));
+            if let Some(last_ms) = stalled_ms {
                 arrivals.stalled.push(format!(
                     "the last outcome of {event} is from {}, although more were to be expected; \
-                     only subjects whose window closed by then count, so check the service or job that sends them",
+                     only subjects whose window closed by then count, \
+                     so check the service or job that sends them",
                     in_words(last_ms)
+                ));
+            } else if let Some(since_ms) = lagging_ms
+                && since_ms + WEEKEND_MS < self.query.now_ms.min(measure.until_ms)
+            {
+                arrivals.stalled.push(format!(
+                    "since about {}, under half of the expected outcomes of {event} have arrived; \
+                     only subjects whose window closed by then count, \
+                     so check the service or job that sends them",
+                    in_words(since_ms)
                 ));
             }
             if !silences.is_empty() {
@@ -54,27 +73,56 @@ impl Phase<'_> {
         arrivals
     }
 
+    fn last_outcome_ms(&self, event: &str) -> Option<u64> {
+        let outcomes = self.index.outcomes(event).iter();
+        outcomes.map(|one| one.time_ms).max()
+    }
+
     /// The time of the last outcome, if more were to be expected and no watermark says how far they are complete.
-    fn stalled_since(&self, measure: Measure<'_>) -> Option<u64> {
-        let event = measure.event;
-        if self.query.watermarks.contains_key(event) {
+    fn stalled_since(&self, measure: Measure<'_>, expected: &ExpectedOutcomes) -> Option<u64> {
+        if self.query.watermarks.contains_key(measure.event) {
             return None;
         }
-        let last_ms = self
-            .index
-            .outcomes(event)
-            .iter()
-            .map(|one| one.time_ms)
-            .max()?;
-        if self.query.now_ms < last_ms + SILENCE_MIN_MS || last_ms >= measure.until_ms {
+        let last_ms = self.last_outcome_ms(measure.event)?;
+        let now_ms = self.query.now_ms;
+        if now_ms < last_ms + SILENCE_MIN_MS || last_ms >= measure.until_ms {
             return None;
         }
-        let expected = self.expected_in(last_ms..self.query.now_ms, measure);
-        (expected >= EXPECTED_MIN).then_some(last_ms)
+        (in_silence(expected, last_ms..now_ms) >= EXPECTED_MIN).then_some(last_ms)
+    }
+
+    /// The time since which under half of the expected outcomes have arrived, as when a few come at once and the rest
+    /// with a late import. A weekend can look the same, but then a subject only counts a little later.
+    fn lagging_since(&self, measure: Measure<'_>, expected: &ExpectedOutcomes) -> Option<u64> {
+        if self.query.watermarks.contains_key(measure.event) || measure.wait_ms == 0 {
+            return None;
+        }
+        let end_ms = self.query.now_ms.min(measure.until_ms);
+        let latest_ms = self.last_outcome_ms(measure.event)?;
+        let latest_ms = latest_ms.min(end_ms.checked_sub(SILENCE_MIN_MS)?);
+        // Outcomes from after the end show that the sender has caught up.
+        let outcomes = self.index.outcomes(measure.event).iter();
+        let after_end = outcomes.filter(|one| one.time_ms > end_ms).count();
+        let mut strongest = None;
+        let mut evidence_min = EXPECTED_MIN;
+        for back_ms in (0..LAG_MAX_MS.min(latest_ms)).step_by(LAG_STEP_MS as usize) {
+            let since_ms = latest_ms - back_ms;
+            let arrived = (expected.arrived_after(since_ms) + after_end) as f64;
+            let due = expected.between(since_ms..end_ms, false);
+            // The log-likelihood ratio of a Poisson count. For a silence, it is the expected number.
+            let evidence = due - arrived + arrived * (arrived.max(1.0) / due).ln();
+            if 2.0 * arrived < due && evidence >= evidence_min {
+                evidence_min = evidence;
+                // The lag began within a step of this time, unless nothing has arrived since.
+                let margin_ms = if arrived > 0.0 { LAG_STEP_MS } else { 0 };
+                strongest = Some(since_ms.saturating_sub(margin_ms));
+            }
+        }
+        strongest
     }
 
     /// Finds days without an outcome before a later one, or before the watermark, which an empty import advances too.
-    fn gaps(&self, measure: Measure<'_>) -> Vec<Range<u64>> {
+    fn gaps(&self, measure: Measure<'_>, expected: &ExpectedOutcomes) -> Vec<Range<u64>> {
         let event = measure.event;
         let mut days = BTreeMap::new();
         let outcomes = self.index.outcomes(event).iter();
@@ -92,42 +140,9 @@ impl Phase<'_> {
             unpaused(silence.end) > unpaused(silence.start) + WEEKEND_MS
                 && Some(silence.start) >= self.first_ms
                 && silence.start < measure.until_ms
-                && self.expected_in(silence.clone(), measure) >= EXPECTED_MIN
+                && in_silence(expected, silence.clone()) >= EXPECTED_MIN
         });
         gaps.collect()
-    }
-
-    /// How many subjects should have had their first outcome in a silence, if they take as long as those before it did.
-    fn expected_in(&self, silence: Range<u64>, measure: Measure<'_>) -> f64 {
-        let last_ms = silence.start;
-        let mut delays = vec![u64::MAX; self.subjects.len()];
-        for (outcome, position) in self.outcomes(measure.event) {
-            if let Some(at) = position.filter(|_| outcome.time_ms <= last_ms)
-                && let Some(ms) = outcome.time_ms.checked_sub(self.subjects[at].first_ms)
-            {
-                delays[at] = delays[at].min(ms);
-            }
-        }
-        let mut firsts = Vec::from_iter(self.subjects.iter().map(|one| one.first_ms));
-        firsts.sort_unstable();
-        let enrolled_by = |time_ms: u64| firsts.partition_point(|ms| *ms <= time_ms) as f64;
-        let until_ms = silence.end.min(measure.until_ms);
-        let is_long = silence.end > last_ms + WEEKEND_MS;
-        let shares = delays
-            .into_iter()
-            .filter(|ms| *ms <= measure.closes_ms)
-            .map(|delay_ms| {
-                let observed = enrolled_by(last_ms - delay_ms);
-                let excused = if is_long {
-                    observed
-                } else {
-                    enrolled_by(last_ms)
-                };
-                // One outcome stands for at most one other, so that an unusual delay proves nothing.
-                ((enrolled_by(until_ms.saturating_sub(delay_ms)) - excused) / observed)
-                    .clamp(0.0, 1.0)
-            });
-        shares.sum()
     }
 
     fn misdated(&self, measure: Measure<'_>) -> Option<String> {
@@ -161,4 +176,9 @@ impl Phase<'_> {
             measure.event
         ))
     }
+}
+
+fn in_silence(expected: &ExpectedOutcomes, silence: Range<u64>) -> f64 {
+    let may_be_weekend = silence.end <= silence.start + WEEKEND_MS;
+    expected.between(silence, may_be_weekend)
 }

@@ -171,6 +171,33 @@ fn a_long_past_gap_is_reported_with_and_without_a_watermark() {
     }
 }
 
+/// The means of variants that both convert at 40%, where `off` takes four to seven days.
+fn means_with_late_orders(enrolls_days: u64, arrives: impl Fn(usize, u64) -> bool) -> Vec<f64> {
+    let mut trial = trial(7);
+    for subject in 0..12_000 {
+        let first_ms = subject as u64 * enrolls_days * DAY_MS / 12_000;
+        let hours = subject as u64 / 10;
+        let time_ms = first_ms + [96 + hours % 72, hours % 24][subject % 2] * HOUR_MS;
+        trial.expose(subject, first_ms);
+        if subject / 2 % 5 < 2 && time_ms < 20 * DAY_MS && arrives(subject, time_ms) {
+            trial.track(subject, time_ms as i64, "buy", 1.0);
+        }
+    }
+    let variants = trial.look(20 * DAY_MS).variants.into_iter();
+    Vec::from_iter(variants.map(|one| one.metrics[0].matured_mean.unwrap()))
+}
+
+#[test]
+fn late_orders_lower_no_mean_after_the_last_enrollment_or_beside_a_few_prompt_ones() {
+    let after_campaign = means_with_late_orders(13, |_, time_ms| time_ms < 420 * HOUR_MS);
+    let with_trickle = means_with_late_orders(20, |subject, time_ms| {
+        time_ms < 16 * DAY_MS || subject / 10 % 20 == 0
+    });
+    for mean in after_campaign.into_iter().chain(with_trickle) {
+        assert!((mean - 0.4).abs() < 0.002, "{mean}");
+    }
+}
+
 #[test]
 fn subjects_whose_window_overlaps_a_gap_do_not_count() {
     let mut trial = trial(5);

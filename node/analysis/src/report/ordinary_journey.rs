@@ -183,6 +183,23 @@ fn checkout(seed: u64, marginal_rate: f64, lift: f64) -> Claims {
 }
 
 #[test]
+fn an_effect_that_all_exposed_subjects_show_wins_despite_uncertain_activation_rates() {
+    let mut trial = Trial::new(json!({"buy": {"kind": "conversion"}}));
+    trial.config.activation = Some("open".into());
+    trial.query.activation = Some("open".into());
+    for subject in 0..8_000 {
+        trial.expose(subject, 0);
+        if subject / 2 < [960, 1_010][subject % 2] {
+            trial.track(subject, 1_000, "open", 1.0);
+            if subject / 2 % 10 < [4, 5][subject % 2] {
+                trial.track(subject, 2_000, "buy", 1.0);
+            }
+        }
+    }
+    assert_eq!(trial.look(DAY_MS).verdict.winner.as_deref(), Some("on"));
+}
+
+#[test]
 #[ignore = "takes minutes; scripts/check --full runs it"]
 fn variants_that_change_only_the_activation_rarely_get_a_headline() {
     let found = [0.0, 0.3, 0.6].map(|rate| rates(2_000, |seed| checkout(seed, rate, 0.0))[0]);

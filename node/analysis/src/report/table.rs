@@ -169,6 +169,18 @@ impl<'a> Table<'a> {
             .count()
     }
 
+    /// All exposed subjects are randomized, so a difference among them cannot come from who activates.
+    fn is_proven_among_all(&self, arm: &Arm, column: usize, order: Ordering) -> bool {
+        let Some(exposed) = self.exposed() else {
+            return false;
+        };
+        if self.slices.is_some() || order.is_eq() {
+            return false;
+        }
+        let test = exposed.test(&exposed.arms[self.position(arm)], column);
+        test.is_ok_and(|test| test.order() == order)
+    }
+
     /// Whether a variant's estimated difference is on the given side of zero.
     fn has_sign(&self, position: usize, column: usize, sign: Ordering) -> bool {
         let [control, variant] = self.pair(&self.arms[position], column).cautious();
@@ -239,7 +251,9 @@ impl<'a> Table<'a> {
             false => self.report.look(column),
         };
         let mut test = Test::new(control, variant, tests, needed)?.at(look);
-        if let Some(exposed) = self.exposed() {
+        if let Some(exposed) = self.exposed()
+            && !self.is_proven_among_all(arm, column, test.order())
+        {
             let units = both.map(|arm| exposed.arms[self.position(arm)].units());
             test = activation::allowing_for_rates(test, [control, variant], units);
         }

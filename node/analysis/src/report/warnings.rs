@@ -93,8 +93,10 @@ fn about_slices(breakdown: &Breakdown) -> Option<Warning> {
         return None;
     }
     Some(Code::SliceMismatch.warning(format!(
-        "where {} is {}, the subjects per variant do not match the weights, so they are not compared; \
-         check whether a variant loses exposures there, which can also distort the total",
+        "where {} is {}, the subjects per variant do not match the weights, \
+         so they are not compared; \
+         check whether a variant loses exposures there, \
+         which can also distort the total",
         breakdown.attribute,
         values.join(" or ")
     )))

@@ -16,6 +16,7 @@ fn proposal(kind: MetricKind, target_effect: f64, ending: Ending) -> Proposal {
         metric: build!(Metric { kind }),
         wait_ms: 0,
         is_one_time: false,
+        has_activation: false,
         target_effect,
         shares: vec![0.5; 2],
         audience: Audience::EVERYONE,

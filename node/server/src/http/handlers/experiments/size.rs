@@ -126,6 +126,7 @@ impl Request {
             wait_ms: ratio_wait_ms(&metric, find),
             metric,
             is_one_time: config.one_time,
+            has_activation: config.activation.is_some(),
             target_effect: config.target_effect?,
             shares: weights
                 .iter()
@@ -182,7 +183,7 @@ fn given_baseline(body: &ExperimentStart, proposal: &Proposal) -> Result<Option<
     };
     if proposal.is_rate() {
         let why = format!(
-            "must be between 0 and 100%, because {key} is a conversion rate; write 20% as 0.2"
+            "must be between 0 and 100%, because {key} is a conversion rate; write it as a fraction, such as 0.2"
         );
         require(mean > 0.0 && mean < 1.0, "/baseline", why)?;
     }
