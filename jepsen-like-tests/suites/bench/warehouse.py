@@ -46,22 +46,33 @@ def start_experiment(cluster: Cluster, since_ms: int, options: str) -> None:
     cluster.run("metric create spend --kind sum --cap 80")
     cluster.run("metric create visits --kind count")
     start(cluster, ENV, "test", ["a", "b"], "buy,spend,visits", options)
-    # A result also counts the rows of each day on which the node has delivered an event.
+    # A result also counts the rows of each day and name of which the node has delivered an event.
     times = (since_ms + day * DAY_MS for day in range(DAYS + 1))
     dates = (datetime.fromtimestamp(ms // 1000, UTC).isoformat() for ms in times)
-    send(cluster, ENV, "day", [exposure("test", "s", "a", at=at) for at in dates])
+    events = []
+    for number, at in enumerate(dates):
+        subject = f"s{number}"
+        events.append(exposure("test", subject, "a", at=at))
+        for name in ["buy", "spend", "visits"]:
+            outcome = {"subject_key": subject, "metric": name, "value": 2, "at": at}
+            events.append(outcome)
+    send(cluster, ENV, "day", events)
     wait_for_sinks(cluster, ENV)
 
 
-def fill(url: str, rows: int, since_ms: int) -> None:
-    """Half of the rows are exposures, one for each subject. The others are outcomes of random subjects within four days."""
+def fill(url: str, rows: int, since_ms: int, percent: int) -> None:
+    """Half of the rows are exposures, one for each subject. The others are outcomes of random subjects within four days.
+
+    The test has `percent` of the subjects, and another experiment has the rest.
+    """
     subjects = rows // 2
     insert = "INSERT INTO pennon_events (environment, id, subject_key, time_ms, type"
     common = f"""'{ENV}', hex(intHash64(number)), concat('user-', toString(subject)),
         {since_ms} + intDiv(subject * {(DAYS - 4) * DAY_MS}, {subjects})"""
     for statement in [
         f"""{insert}, flag, experiment, version, variant, unit, attribute_names, attribute_values)
-        SELECT {common}, 'exposure', 'test' AS flag, 'test' AS experiment, 1000, ['a', 'b'][subject % 2 + 1],
+        SELECT {common}, 'exposure', if(intDiv(subject, 2) % 100 < {percent}, 'test', 'other') AS flag,
+          flag AS experiment, 1000, ['a', 'b'][subject % 2 + 1],
           toString(subject % 100000), ['country'], [toString(intHash32(subject) % 10)]
         FROM (SELECT number, number AS subject FROM numbers({subjects}))""",
         f"""{insert}, metric, id_scope, value)
@@ -99,6 +110,9 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=20_000_000)
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument(
+        "--percent", type=int, default=100, help="the share of the users in the test"
+    )
+    parser.add_argument(
         "--engine",
         choices=["server", "chdb"],
         default="server",
@@ -115,7 +129,7 @@ def main() -> None:
         url, pid = start_engine(stack, options.engine)
         cluster = stack.enter_context(Cluster(folder, 1, "--sinks-file sinks.toml"))
         start_experiment(cluster, since_ms, options.design)
-        fill(url, options.rows, since_ms)
+        fill(url, options.rows, since_ms, options.percent)
         version = servers.sql(url, "SELECT version()").strip()
         print(f"{options.rows} rows in ClickHouse {version}")
         measure(cluster, pid, options.rounds)

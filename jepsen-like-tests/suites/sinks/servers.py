@@ -13,6 +13,8 @@ from chdb import session
 from rig.processes import Server
 
 PASSWORD = "s3cret-of-the-sinks"
+# What the current engine was sent.
+STATEMENTS: list[str] = []
 
 
 def sql(url: str, text: str) -> str:
@@ -57,6 +59,7 @@ def chdb(port: int) -> Iterator[None]:
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             sql = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            STATEMENTS.append(sql[:100])
             sql = sql.replace("system.databases", databases)
             try:
                 engine.query("SET deduplicate_insert = 'enable'")

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import time
 from pathlib import Path
 
@@ -73,6 +74,12 @@ def reading(url, expression):
         servers.sql(url, f"{alter} MODIFY COLUMN value Float64 ALIAS 1")
 
 
+def accept_inserts(url):
+    """`reading` leaves a column that takes none."""
+    servers.sql(url, "ALTER TABLE pennon_events DROP COLUMN value")
+    servers.sql(url, "ALTER TABLE pennon_events ADD COLUMN value Float64 DEFAULT 1")
+
+
 @contextlib.contextmanager
 def damaged(subject):
     """The node's event with this subject cannot be decoded."""
@@ -112,13 +119,12 @@ def test_a_failed_query_gives_no_winner(cluster, url, expression, error):
 
 def test_results_say_if_the_node_cannot_check_them_for_a_stall(cluster, url):
     line = f"{RESULTS} --backend clickhouse"
-    cluster.stop("n1")
-    cluster.start("n1")
-    cluster.wait_until_ready()
-    # After this failure, the node has counted its events, but has not indexed them.
-    with reading(url, FAILING):
-        cluster.run(line, codes=(5,))
-    with damaged(b"b4998"):
+    # After an eviction, the node indexes all its events again, but counts only the new ones.
+    accept_inserts(url)
+    filler = {"flag": "filler", "variant": "on", "subject_key": "s"}
+    send(cluster, ENV, "filler", [filler] * 2600)
+    wait_for_sinks(cluster, ENV)
+    with damaged(b"b4000"):
         found = cluster.json(line)
     assert sum(one["subjects"] for one in found["variants"]) == 10_000
     assert found["incomplete"]
@@ -137,3 +143,25 @@ def test_the_retained_events_alone_never_become_final(cluster, url):
         time.sleep(15)
         assert verdict(cluster) == ("local", "not_enough_data")
     until(lambda: verdict(cluster), ("final", "inconclusive"))
+
+
+def test_a_query_ends_at_its_deadline_even_if_nobody_cancels_it(cluster, url):
+    running = "SELECT count() FROM system.processes WHERE query LIKE 'SELECT division%'"
+    accept_inserts(url)
+    start(cluster, ENV, "short", ["a", "b"], "buy")
+    send(cluster, ENV, "short", [exposure("short", str(n), "a") for n in range(3000)])
+    wait_for_sinks(cluster, ENV)
+    # A stop gives ClickHouse less than five seconds. The frozen node cannot send KILL QUERY.
+    stop = f"experiment stop short --env {ENV} --backend clickhouse".split()
+    with (
+        reading(url, SLOW),
+        Server(Path.cwd() / "cli.log", PENNON, *stop, env=cluster.environ),
+    ):
+        until(lambda: servers.sql(url, running), "1\n")
+        began = time.monotonic()
+        cluster.running["n1"].process.send_signal(signal.SIGSTOP)
+        try:
+            until(lambda: servers.sql(url, running), "0\n")
+        finally:
+            cluster.running["n1"].process.send_signal(signal.SIGCONT)
+        assert time.monotonic() - began < TIMEOUT_SECONDS / 2

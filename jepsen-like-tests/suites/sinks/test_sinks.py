@@ -176,7 +176,11 @@ def values(folder, row, arm):
 def test_backends_agree_and_a_csv_export_imports_whole(cluster):
     for environment in ENVIRONMENTS:
         start(cluster, environment, "random", ["a", "b", ODD], "buy,spend,visits")
-    send(cluster, "debian", "random", random_events("random", 1, 6000))
+    events = random_events("random", 1, 6000)
+    # A text file with a NUL is refused.
+    for event in events:
+        event["subject_key"] = event["subject_key"].replace("\0", "")
+    send(cluster, "debian", "random", events)
     first = results(cluster, "debian", "random")[0]
     assert first["multiple_variants"] > 0
     assert all(metric["sum"] > 0 for metric in first["variants"][2]["metrics"])
@@ -508,7 +512,11 @@ def test_a_table_of_0_2_0_works_until_its_owner_upgrades_it(cluster, backends):
     # An upgraded node sends the outcome again.
     backends.sql("""INSERT INTO old (environment, type, id, subject_key, time_ms, metric, value, id_scope)
         SELECT environment, type, id, subject_key, time_ms, metric, value, 'visits' FROM old WHERE type = 'outcome' """)
-    assert results(cluster, "old", "old")[1]["variants"][0]["metrics"][0]["sum"] == 1
+    found = cluster.json("experiment results old --env old --backend clickhouse")
+    assert (found["incomplete"], found["variants"][0]["metrics"][0]["sum"]) == (
+        False,
+        1,
+    )
 
 
 def test_clickhouse_ignores_a_deleted_environment_and_notices_lost_rows(
@@ -853,6 +861,7 @@ def test_reference_results(cluster):
 
 
 def test_sinks_receive_everything_through_an_outage_and_a_failover(cluster, backends):
+    cluster.run("retention put outage --ack applied --value", '{"repeats": true}')
     start(cluster, "outage", "outage", ["a", "b", ODD], "buy,spend,visits")
     events, leader = random_events("outage", 2, 6000), cluster.leader()
     events += [
@@ -897,8 +906,9 @@ def test_sinks_receive_everything_through_an_outage_and_a_failover(cluster, back
     backends.wait()
     cluster.start(leader)
     cluster.running[leader].wait_for(cluster.apis[leader])
-    # Its event store opens after its port.
-    until(lambda: cluster.json(line, node=leader), ignore=(AssertionError,))
+    cluster.wait_until_ready()
+    # Results wait for its event store, which opens after its port.
+    assert without_samples(cluster.json(line, node=leader)) == before
     assert results(cluster, "outage", "outage")[0] == before
     for node in cluster.seeds:
         assert without_samples(cluster.json(line, node=node)) == before

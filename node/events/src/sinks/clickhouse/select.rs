@@ -84,15 +84,16 @@ impl Select<'_> {
         )
     }
 
-    /// Whether a row is an outcome that the query reads.
-    pub(super) fn is_outcome(&self) -> String {
+    /// A test of the sort key that every outcome of the query passes.
+    pub(super) fn may_be_outcome(&self) -> String {
         let events = list(self.events.iter().copied());
-        let mut test = format!("experiment = '' AND type = 'outcome' AND metric IN ({events})");
-        // The sort key has this copy of the name. It is empty in the rows of 0.2.0.
-        if self.epoch.is_some() {
-            test += &format!(" AND id_scope IN ('',{events})");
+        match self.epoch {
+            // The sort key has this copy of the name. It is empty in the rows of 0.2.0.
+            Some(_) => {
+                format!("experiment = '' AND type = 'outcome' AND id_scope IN ('',{events})")
+            }
+            None => "type = 'outcome'".into(),
         }
-        test
     }
 
     /// Continues a test of rows with the keys that the query leaves out.
@@ -212,7 +213,8 @@ impl Select<'_> {
 
     /// A row for each exposure of the experiment, and each outcome that can be of its subjects.
     ///
-    /// `GLOBAL` makes each shard of a distributed table see the exposures of all.
+    /// The test of the subject comes first, because it rejects the most rows. `GLOBAL` makes each shard of a
+    /// distributed table see the exposures of all.
     fn events(&self) -> String {
         let query = self.query;
         let reads = [days(query.reads(self.onset.begun_ms()))];
@@ -255,7 +257,8 @@ impl Select<'_> {
                is_earlier AND time_ms >= {late} AND time_ms <= {until} AS is_outdated,
                {rank} AS rank, {filter_results} AS filter_results{unit}{labels}
              FROM {table} FINAL
-             WHERE {is_read} AND ({is_outcome} AND ({is_of_subject}) OR {is_exposure})",
+             WHERE ({is_of_subject}) AND {is_read}
+               AND ({may_be_outcome} AND event > 0 OR {is_exposure})",
             events = list(self.events.iter().copied()),
             filter_results = self.filter_results(),
             variants = list(query.variants.iter().map(String::as_str)),
@@ -264,7 +267,7 @@ impl Select<'_> {
             from = query.versions.start,
             late = query.started_ms + SKEW_MS,
             until = query.times.end(),
-            is_outcome = self.is_outcome(),
+            may_be_outcome = self.may_be_outcome(),
             is_exposure = self.is_exposure(),
         )
     }
@@ -276,7 +279,8 @@ impl Select<'_> {
         let keys = format!(
             "SELECT subject_key, max(is_earlier) AS has_earlier,
                arraySort(groupArray((time_ms, NOT (is_exposed AND named_unit != ''), named_unit,
-                 value, id_hash, event, served, is_exposed, is_outdated, rank, filter_results, names_subject{}))) AS key_events,
+                 value, id_hash, event, served, is_exposed, is_outdated, rank,
+                 filter_results, names_subject{}))) AS key_events,
                arrayMap(k -> NOT k.2, key_events) AS begins_visit,
                arrayMap(k -> k.3, key_events) AS named_units,
                arrayCumSum(begins_visit) AS visits,
@@ -327,7 +331,8 @@ impl Select<'_> {
                own_ms > 0 AND NOT ({skips} AND max(is_earlier)){is_chosen} AS enrolled,
                minIf(served, is_exposed) AS lowest, maxIf(served, is_exposed) AS highest,
                minIf(rank, is_exposed) AS own_rank,
-               arraySort(groupArrayIf((time_ms, value, id_hash, event, filter_results), event > 0)) AS sent,
+               arraySort(groupArrayIf(
+                 (time_ms, value, id_hash, event, filter_results), event > 0)) AS sent,
                arrayMap((o, nth) -> if(nth = 1, o.4, 0), sent,
                  arrayEnumerateUniq(arrayMap(o -> o.3, sent))) AS kept_events,
                arrayMap(o -> (o.1, o.2, {at_outcome}, {at_outcome} = {just_after}, o.5),
@@ -398,11 +403,15 @@ impl Select<'_> {
         );
         format!(
             "SELECT {kept}, if(empty(activations), {NOT_ENROLLED}, exposed_arm) AS arm,
-               greatest(exposed_ms, arrayReduce('min', arrayMap(o -> o.1, activations))) AS first_ms,
-               greatest(exposed_clock_ms, arrayReduce('min', arrayMap(o -> o.3, activations))) AS clock_ms
+               greatest(exposed_ms,
+                 arrayReduce('min', arrayMap(o -> o.1, activations))) AS first_ms,
+               greatest(exposed_clock_ms,
+                 arrayReduce('min', arrayMap(o -> o.3, activations))) AS clock_ms
              FROM (
-               SELECT {kept}, arm AS exposed_arm, first_ms AS exposed_ms, clock_ms AS exposed_clock_ms,
-                 arrayFilter(o -> o.1 + {GRACE_MS} >= first_ms AND o.1 <= {until} AND NOT o.4, outcomes{n}) AS activations
+               SELECT {kept}, arm AS exposed_arm, first_ms AS exposed_ms,
+                 clock_ms AS exposed_clock_ms,
+                 arrayFilter(o -> o.1 + {GRACE_MS} >= first_ms AND o.1 <= {until} AND NOT o.4,
+                   outcomes{n}) AS activations
                FROM ({assigned}))",
             until = self.query.times.end(),
             n = self.event(event),
@@ -554,7 +563,8 @@ impl Select<'_> {
         let span = self.onset.span(self.query);
         values += &self.per_event(|n| {
             format!(
-                "length(outcomes{n}) AS seen{n}, arrayCount(o -> o.1 < {}, outcomes{n}) AS seen_early{n},
+                "length(outcomes{n}) AS seen{n},
+                   arrayCount(o -> o.1 < {}, outcomes{n}) AS seen_early{n},
                    arrayCount(o -> o.1 > {}, outcomes{n}) AS seen_late{n}",
                 span.start(),
                 span.end()

@@ -84,30 +84,41 @@ impl Select<'_> {
             .unzip();
         let whole_days = self.required.keys().filter(|slot| slot.rows == Rows::All);
         let whole_days = Vec::from_iter(whole_days.map(|slot| slot.day));
-        let is_whole_day = match whole_days.is_empty() {
+        let is_whole_day = |day: &str| match whole_days.is_empty() {
             true => "0".into(),
-            false => format!("has({whole_days:?}, intDiv(time_ms, {DAY_MS}))"),
+            false => format!("has({whole_days:?}, {day})"),
         };
         let mut names = vec![self.is_of_experiment()];
         if scope == Scope::AllEvents {
-            names.push(self.is_outcome());
+            names.push(self.may_be_outcome());
         }
         if !whole_days.is_empty() {
-            names.push(is_whole_day.clone());
+            names.push(is_whole_day(&format!("intDiv(time_ms, {DAY_MS})")));
         }
 
         let span = self.onset.span(query);
-        let by_day_and_event = format!(
-            "SELECT intDiv(time_ms, {DAY_MS}) AS day, indexOf([{events}], metric) AS event,
-               day * {SLOTS_PER_DAY} + if({is_whole_day}, {WHOLE_DAY}, event) AS slot,
-               count() AS rows, countIf(time_ms < {since}) AS early, countIf(time_ms > {until}) AS late
-             FROM {table} FINAL WHERE {is_counted} AND ({names}) GROUP BY day, event, slot",
-            events = list(self.events.iter().copied()),
+        // Comparing the names of each row would cost as much as reading it, so that is done for the groups.
+        let by_day_and_name = format!(
+            "SELECT intDiv(time_ms, {DAY_MS}) AS day, metric, count() AS rows,
+               countIf(time_ms < {since}) AS early, countIf(time_ms > {until}) AS late
+             FROM {table} FINAL WHERE {is_counted} AND ({names}) GROUP BY day, metric",
             since = span.start(),
             until = span.end(),
             table = self.table,
-            is_counted = is_counted(&query.environment, self.epoch, &runs(&counted_days), &query.erased),
+            is_counted = is_counted(
+                &query.environment,
+                self.epoch,
+                &runs(&counted_days),
+                &query.erased
+            ),
             names = names.join(" OR ")
+        );
+        let by_day_and_event = format!(
+            "SELECT day, rows, early, late, indexOf([{events}], metric) AS event,
+               day * {SLOTS_PER_DAY} + if({is_whole_day}, {WHOLE_DAY}, event) AS slot
+             FROM ({by_day_and_name}) WHERE event > 0 OR metric = '' OR {is_whole_day}",
+            events = list(self.events.iter().copied()),
+            is_whole_day = is_whole_day("day")
         );
         let mut of_slot = String::new();
         let mut totals = format!(
