@@ -117,7 +117,7 @@ def test_a_failed_query_gives_no_winner(cluster, url, expression, error):
     assert error in " ".join(found["warnings"])
 
 
-def test_results_say_if_the_node_cannot_check_them_for_a_stall(cluster, url):
+def test_there_are_no_results_if_the_node_cannot_check_them_for_a_stall(cluster, url):
     line = f"{RESULTS} --backend clickhouse"
     # After an eviction, the node indexes all its events again, but counts only the new ones.
     accept_inserts(url)
@@ -125,10 +125,10 @@ def test_results_say_if_the_node_cannot_check_them_for_a_stall(cluster, url):
     send(cluster, ENV, "filler", [filler] * 2600)
     wait_for_sinks(cluster, ENV)
     with damaged(b"b4000"):
-        found = cluster.json(line)
+        refused = cluster.run(line, codes=[5])
+    assert "crc mismatch" in refused.stderr
+    found = cluster.json(line)
     assert sum(one["subjects"] for one in found["variants"]) == 10_000
-    assert found["incomplete"]
-    assert "cannot read its events" in " ".join(found["warnings"])
 
 
 def test_the_retained_events_alone_never_become_final(cluster, url):

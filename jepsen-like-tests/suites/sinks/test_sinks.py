@@ -206,6 +206,8 @@ def test_backends_agree_on_derived_metrics_units_and_breakdowns(cluster, options
     ]:
         cluster.run(f"metric create {line}")
     events = random_events(key, 3, 12000)
+    # Outcomes go on while the last windows are open. Otherwise they would count as stalled.
+    events = [one for one in events if "metric" in one or one["at"][14:16] < "40"]
     for event in events:
         n = int(event["subject_key"].rsplit("ü")[-1])
         event["subject_key"] += key
