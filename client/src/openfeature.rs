@@ -301,6 +301,17 @@ fn metadata(evaluation: &Evaluation<'_>) -> FlagMetadata {
     if let Some(detail) = evaluation.detail() {
         metadata.add_value("detail", detail.as_str());
     }
+    for (name, value) in evaluation.metadata().into_iter().flatten() {
+        if let Some(text) = value.as_str() {
+            metadata.add_value(name, text);
+        } else if let Some(is_set) = value.as_bool() {
+            metadata.add_value(name, is_set);
+        } else if let Some(integer) = value.as_i64() {
+            metadata.add_value(name, integer);
+        } else if let Some(number) = value.as_f64() {
+            metadata.add_value(name, number);
+        }
+    }
     metadata
 }
 

@@ -141,6 +141,7 @@ codes! {
     UnaddressableKey = "unaddressable-key",
     UncheckedFormat = "unchecked-format",
     UnknownEnvironment = "unknown-environment",
+    UnknownProject = "unknown-project",
     UnreachableRule = "unreachable-rule",
     ValueShape = "value-shape",
     VariantsNotUpdated = "variants-not-updated",

@@ -126,6 +126,7 @@ pub use model::ids::{
 };
 pub use model::json::{CompactJson, StrictJson, json_kind};
 pub use model::limits::{CLOSURE_MAX, DEPTH_MAX, Limit, Limits};
+pub use model::metadata::{METADATA_ENTRIES_MAX, Metadata, metadata_error};
 pub use model::policy::{
     Algorithm, Clause, Experiment, LAYER_SLOTS, Layer, Op, Prerequisite, Rollout, Rule,
     SUBJECT_KEY, SegmentPolicy, SegmentRule, Serve, Share, TARGETING_KEY, Target, TargetingPolicy,

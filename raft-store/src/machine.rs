@@ -17,6 +17,7 @@ mod application;
 mod applied_files;
 mod derived;
 mod excerpt;
+mod gates;
 mod large;
 mod packed;
 mod policies;
@@ -31,8 +32,8 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
 use pennon_evaluator::{
-    ConfigSnapshot, Delta, Digest, EncodedState, EnvironmentKey, Limits, Retention, StateKey,
-    Token, Version,
+    ConfigSnapshot, Delta, Digest, EncodedState, EnvironmentKey, Limits, Metadata, Retention,
+    StateKey, Token, Version,
 };
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +47,9 @@ use crate::model::level::{self, Features};
 use crate::storage::codec;
 use crate::storage::log::LogId;
 
+pub use self::derived::selectors;
 pub use self::excerpt::{Excerpt, ExcerptBase};
+pub use self::gates::{Gate, Gates};
 pub(crate) use self::large::is_large;
 pub(crate) use self::packed::{UNPACKED_LEN_MAX, is_costly};
 pub use self::projects::{Creation, project_in};
@@ -174,6 +177,8 @@ pub struct Machine {
     tagged: OrdMap<Arc<str>, OrdSet<StateKey>>,
     /// The keys of server-only flags. Derived.
     server_only: OrdSet<Arc<str>>,
+    /// By flag, for those that have any.
+    metadata: OrdMap<Arc<str>, Arc<Metadata>>,
     /// Tokens by id; one that this release cannot read allows nothing.
     tokens: OrdMap<Arc<str>, Option<Arc<Token>>>,
     large: large::LargeValues,
@@ -226,6 +231,7 @@ impl Machine {
             retention: Retention::DEFAULT,
             tagged: OrdMap::new(),
             server_only: OrdSet::new(),
+            metadata: OrdMap::new(),
             tokens: OrdMap::new(),
             large: OrdMap::new(),
             releases: releases::Releases::default(),

@@ -76,7 +76,7 @@ pub use self::kill_switches::{Lift, Lifted, lifted};
 pub use self::next_step::step_writes;
 pub use self::overlays::{awaits_split, beside, served_with};
 pub use self::phases::keeps_subjects;
-pub use self::projects::check_projects;
+pub use self::projects::{check_projects, missing_approver_role};
 pub use self::reach::unreached;
 pub use self::rebuilt::rebuilt;
 pub use self::rule_shares::RuleShare;

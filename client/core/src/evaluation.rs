@@ -116,7 +116,7 @@ pub struct Evaluation<'a> {
 
 impl serde::Serialize for Evaluation<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let fields = serde_json::json!({
+        let mut fields = serde_json::json!({
             "value": self.value().map(|value| value.to_json()),
             "variant": self.variant(),
             "reason": self.reason().as_str(),
@@ -129,6 +129,9 @@ impl serde::Serialize for Evaluation<'_> {
             "age_ms": self.age().map(|age| age.as_millis() as u64),
             "freshness": self.freshness(),
         });
+        if let Some(metadata) = self.metadata() {
+            fields["metadata"] = metadata.clone().into();
+        }
         fields.serialize(serializer)
     }
 }
@@ -323,6 +326,12 @@ impl Evaluation<'_> {
     pub fn config_version(&self) -> Version {
         self.answer()
             .map_or(Version::ZERO, |answer| answer.config_version)
+    }
+
+    /// Returns the flag's metadata, if it has any. A cache does not hold it, so it comes with the first connection.
+    pub fn metadata(&self) -> Option<&pennon_evaluator::Metadata> {
+        let all = &self.held.get()?.visibility.as_ref()?.metadata;
+        all.get(self.answer()?.flag?)
     }
 
     /// Returns the version of the state it was decided on; none before the first snapshot.

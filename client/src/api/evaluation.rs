@@ -44,6 +44,8 @@ api_types! {
         detail?: String,
         /// The experiment that assigned the variant.
         experiment?: String as "schema::Key",
+        /// The flag's metadata, if it has any. Omitted for a browser token.
+        metadata?: serde_json::Map<String, Value>,
         /// The snapshot version. Omitted in lists.
         snapshot_version?: Version as "schema::Version",
         /// Whether the snapshot is within the staleness bound. Omitted in lists.
@@ -112,6 +114,7 @@ api_types! {
     }
 
     /// The metadata of an OFREP evaluation.
+    #[cfg_attr(feature = "schema", schemars(extend("additionalProperties" = {"type": ["string", "number", "boolean"]})))]
     struct OpenFeatureMetadata {
         /// The version of the flag's last change.
         config_version: Version as "schema::Version",
@@ -125,6 +128,9 @@ api_types! {
         disabled?: bool,
         /// The fields of the context whose values are wholly or partly unusable, separated by commas. At most 20.
         ignored?: String,
+        /// The flag's own metadata. Empty for a browser token.
+        #[serde(flatten)]
+        own: serde_json::Map<String, Value>,
     }
 
     /// The metadata of an OFREP bulk evaluation.

@@ -88,7 +88,7 @@ operations! {
         };
     /// Reviews a change set of any size, also for a caller who may not make it.
     ReviewChanges "reviewChanges": Read Post "/v1/changes:review"
-        new(; changes: Value as "ChangeSet") -> Preview;
+        new(; changes: Value as "ChangeSet") -> Preview { live: bool };
     /// Merges a directory of files with the cluster, and returns the writes for [`PostChanges`].
     PlanSync "planSync": Read Post "/v1/changes:merge"
         new(; directory: SyncRequest) -> SyncPlan;

@@ -58,6 +58,8 @@ api_types! {
         outcome?: String,
         /// The environments in which its approver needs the role. Empty if it only changes what all share.
         approver_environments?: Vec<String>,
+        /// If it is open: a role that the caller would need to approve it, in words.
+        missing_approver_role?: String,
         /// When it next acts or is meant to. Otherwise, the time of its latest event.
         at: String,
     }
@@ -215,7 +217,7 @@ api_types! {
         is_sign_in: bool,
         /// Their role in each environment, and under `*` in what all share.
         roles: std::collections::BTreeMap<String, String>,
-        /// Their further roles in each environment: `editor:PROJECT`, `approver:PROJECT` or `on-call`.
+        /// Their further roles in each environment: `editor:PROJECT`, `approver:PROJECT`, `on-call` or `gate`.
         limited_roles?: std::collections::BTreeMap<String, Vec<String>>,
         /// The new token, after a sign-in.
         token?: String,

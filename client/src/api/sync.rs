@@ -16,6 +16,8 @@ api_types! {
     struct SyncRequest {
         /// The directory's name, or `-`, the name that all runs of `pennon apply` share.
         directory: String,
+        /// Its former name, whose records it takes over.
+        was?: String,
         /// The cluster that its versions are of.
         cluster?: String,
         /// One for each object.
@@ -26,16 +28,16 @@ api_types! {
         remove_in_use?: bool,
         /// The same for `delete_data`.
         delete_data?: bool,
-        /// Limits the merge to the flags, policies and segments of this project.
+        /// Limits the merge to the flags, policies and segments of this project or, if it is empty, to what has none.
         project?: String,
         /// Only for `-`: whether the writes keep manual changes and leave out the edits that conflict, or have the files' values. Default: `keep`.
         manual_changes?: String [extend("enum" = ["keep", "overwrite"])],
         /// Only for `-`: the folders that have files or are owned, such as `flags` or `environments/*/policies`.
         /// A preview counts only if its own folder, `environments/NAME`, is listed.
         folders?: Vec<String>,
-        /// Only for `-`: limits the merge to the objects from this key on, so that a large directory can be sent in parts.
+        /// Limits the merge to the objects from this key on, so that a large directory can be sent in parts.
         keys_from?: String,
-        /// Only for `-`: limits it to the objects before this key.
+        /// Limits it to the objects before this key.
         keys_before?: String,
     }
 
@@ -76,6 +78,19 @@ api_types! {
         selected?: Vec<ObjectName>,
         /// Why files are left for a later run: they would take a flag from a service, or delete stored data.
         left?: Vec<Warning> as "Vec<schema::Warning>",
+        /// In the first run under a name: another directory that has synced most of these files, if edits would be
+        /// lost should this be that directory under a new name.
+        resembles?: String,
+        /// The policies that the writes turn off, and that need not wait for the other writes.
+        disables?: Vec<ObjectName>,
+        /// The records to post with those, if they are turned off before the other writes.
+        disable_records?: Vec<Change>,
+        /// The records to post if the writes are refused or wait, so that a later disable does not wait with them.
+        tried?: Vec<Change>,
+        /// The policies of the flags that only such earlier edits affect. The gate of a dry run does not judge those.
+        tried_before?: Vec<ObjectName>,
+        /// Whether `disables` are the only edits that no earlier run has tried. A dry run then passes whatever stops the rest.
+        only_new_disables?: bool,
         /// What else to know about the plan.
         notes: Vec<String>,
     }

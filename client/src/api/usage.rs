@@ -109,7 +109,7 @@ api_types! {
     struct FlagUsage {
         /// The flag.
         key: String,
-        /// `new`: not used, but its definition changed within the period.
+        /// `new`: not used, but created within the period.
         status: String [extend("enum" = ["used", "unused", "unknown", "new"])],
         /// The last reported use, also as a prerequisite.
         last_used_at?: String,
@@ -119,9 +119,9 @@ api_types! {
         services?: Vec<String>,
     }
 
-    /// The flags that are overdue, unused or fully rolled out, judged across all environments.
+    /// The flags that are overdue, unused, fully rolled out or withdrawn, judged across all environments.
     struct CleanupList {
-        /// Ordered by key, without archived flags.
+        /// Ordered by key, without archived and permanent flags.
         items: Vec<CleanupItem>,
         /// Why a flag without reported use may still be in use.
         unknown_because: Vec<String>,
@@ -141,13 +141,13 @@ api_types! {
         created_at?: String,
         /// By whom, as in the history.
         created_by?: String,
-        /// One or more of `overdue`, `unused` and `rolled_out`.
+        /// One or more of `overdue`, `unused`, `rolled_out` and `withdrawn`.
         reasons: Vec<String>,
         /// `unused` only if it is so in every environment.
         usage: String [extend("enum" = ["used", "unused", "unknown", "new"])],
         /// The last reported use in any environment.
         last_used_at?: String,
-        /// With `rolled_out`: the variant that every environment has served to everyone for the whole period.
+        /// With `rolled_out` or `withdrawn`: the variant that every environment has served to everyone for the whole period.
         variant?: String,
         /// Whether it is unused, and no other flag or pending change needs it. Offer to archive only such a flag.
         can_archive: bool,
@@ -155,6 +155,9 @@ api_types! {
         needed_by?: Vec<String>,
         /// The services that read it in any environment, whose code must change.
         services?: Vec<String>,
+        /// How to change the code of those services, so that each keeps what it gets today.
+        #[serde(default)]
+        advice: Vec<String>,
     }
 
     /// The clients of an environment.

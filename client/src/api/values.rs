@@ -32,8 +32,10 @@ api_types! {
         project?: String [pattern("^[A-Za-z0-9._-]{1,64}$")],
         /// Whom to ask about it. It gives no rights.
         owner?: String,
-        /// The last day on which it should exist, in UTC.
-        remove_by?: String [pattern("^[0-9]{4}-[0-9]{2}-[0-9]{2}$")],
+        /// The last day on which it should exist, in UTC, or `never` for a permanent flag.
+        remove_by?: String [pattern("^([0-9]{4}-[0-9]{2}-[0-9]{2}|never)$")],
+        /// Up to 32 strings, numbers and booleans that applications get with an evaluation's details. No browser gets them.
+        metadata?: Map<String, Value> [extend("additionalProperties" = {"type": ["string", "number", "boolean"]})],
         /// A JSON Schema that every value but null must satisfy.
         schema?: Value,
         /// The bucketing salt. Defaults to the key and cannot change.
@@ -66,6 +68,8 @@ api_types! {
         preview?: bool,
         /// Whether changes to what it serves need another person's approval.
         require_approval?: bool,
+        /// The same for only the flags and segments of these projects, and for what those use.
+        require_approval_for?: Vec<String> [inner(pattern("^[A-Za-z0-9._-]{1,64}$"))],
         /// Ignored.
         hold_disables?: bool,
         /// Ignored.
@@ -76,13 +80,14 @@ api_types! {
         staleness_bound_ms?: u32 [range(min = 1_000, max = 600_000)],
     }
 
-    /// Selects the flags with any of these tags, and their dependencies.
+    /// Selects the flags with any of these tags or projects, and their dependencies.
     #[serde(default)]
     struct Application {
         key?: String as "schema::Key",
         tags: Vec<String>
-            [length(min = 1, max = pennon_evaluator::Application::TAGS_MAX),
+            [length(max = pennon_evaluator::Application::TAGS_MAX),
              inner(length(min = 1, max = pennon_evaluator::KEY_LEN_MAX)), extend("uniqueItems" = true)],
+        projects?: Vec<String> [inner(pattern("^[A-Za-z0-9._-]{1,64}$"))],
         description?: String,
     }
 
@@ -110,7 +115,7 @@ api_types! {
         person?: Person,
         /// Of a writer token: viewer, editor, approver or admin, by environment or "*". Default: editor.
         roles?: std::collections::BTreeMap<String, String>,
-        /// Of a writer token: editor:PROJECT, approver:PROJECT or on-call, by environment or "*". With this field, the
+        /// Of a writer token: editor:PROJECT, approver:PROJECT, on-call or gate, by environment or "*". With this field, the
         /// default of `roles` is viewer.
         limited_roles?: std::collections::BTreeMap<String, Vec<String>>,
         /// Lets `pennon relay` run with a server token, which can then have several environments.

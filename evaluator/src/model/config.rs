@@ -19,6 +19,7 @@ use crate::model::extended::Options;
 use crate::model::fault::{self, At, Fault, Faults, Fields};
 use crate::model::ids::{ApplicationKey, EnvironmentKey, FlagKey, KEY_LEN_MAX};
 use crate::model::limits::Limits;
+use crate::model::project::check_project_name;
 use crate::model::retention::Retention;
 
 /// The type that every variant of a flag has. Stored by position: append only.
@@ -225,7 +226,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    const FIELDS: [&'static str; 11] = [
+    const FIELDS: [&'static str; 12] = [
         "key",
         "name",
         "description",
@@ -233,6 +234,7 @@ impl Environment {
         "preview",
         "always_confirm",
         "require_approval",
+        "require_approval_for",
         "hold_disables",
         "protect_read_flags",
         "live_review",
@@ -270,6 +272,7 @@ impl Environment {
         });
         // Only the store reads these.
         fields.boolean_or("require_approval", false, faults);
+        read_projects(&fields, "require_approval_for", faults);
         fields.boolean_or("always_confirm", false, faults);
         fields.boolean_or("preview", false, faults);
         fields.boolean_or("live_review", true, faults);
@@ -296,7 +299,7 @@ impl Default for Environment {
     }
 }
 
-/// What one application needs: the flags with any of its tags, and whatever those use. Source configuration.
+/// What one application needs: the flags with any of its tags or projects, and whatever those use. Source configuration.
 ///
 /// ```
 /// use pennon_evaluator::{Application, ApplicationKey};
@@ -312,14 +315,14 @@ impl Default for Environment {
 pub struct Application {
     /// Its key.
     pub key: ApplicationKey,
-    /// 1 to 100 tags of 1 to 256 bytes, each once, in the order written.
+    /// Up to 100 tags of 1 to 256 bytes, each once, in the order written. Empty only if it selects by project.
     pub tags: Vec<String>,
     /// For people.
     pub description: String,
 }
 
 impl Application {
-    const FIELDS: [&'static str; 3] = ["key", "tags", "description"];
+    const FIELDS: [&'static str; 4] = ["key", "tags", "projects", "description"];
     /// The most tags that an application has.
     pub const TAGS_MAX: usize = 100;
 
@@ -340,10 +343,11 @@ impl Application {
         let fields = Fields::open(value, &root, &Self::FIELDS, faults)?;
         check_same_key(&fields, key.as_str(), faults);
         let at = root.key("tags");
-        let count = fields
-            .required("tags", faults)?
-            .as_array()
-            .map_or(0, Vec::len);
+        let projects = read_projects(&fields, "projects", faults);
+        if projects.is_empty() {
+            fields.required("tags", faults)?;
+        }
+        let count = value["tags"].as_array().map_or(0, Vec::len);
         fault::check_count(count, Self::TAGS_MAX, "tags", &at, faults);
         if count > Self::TAGS_MAX {
             return None;
@@ -357,8 +361,8 @@ impl Application {
             }
             Some(tag)
         });
-        if value["tags"] == Value::Array(Vec::new()) {
-            faults.push(&at, "at least one tag is required");
+        if value["tags"] == Value::Array(Vec::new()) && projects.is_empty() {
+            faults.push(&at, "at least one tag or project is required");
         }
         Some(Application {
             key: key.clone(),
@@ -434,6 +438,17 @@ impl FromStr for Setting {
 #[error("unknown setting {name:?}; allowed: {}", Setting::ALL.map(Setting::as_str).join(", "))]
 pub struct UnknownSetting {
     name: String,
+}
+
+/// An optional list of project names.
+fn read_projects(fields: &Fields<'_>, name: &str, faults: &mut Faults) -> Vec<String> {
+    fields.list(name, faults, |value, at, faults| {
+        let project = fault::string(value, at, faults)?;
+        if let Err(error) = check_project_name(&project) {
+            faults.push(at, error.to_string());
+        }
+        Some(project)
+    })
 }
 
 /// Checks a name that people choose freely: 1 to 256 bytes without control characters.

@@ -27,6 +27,7 @@ pub use self::notation::{Document, is_enabled, may_split_or_depend, with_enabled
 use super::config::OnStale;
 use super::extended::NOW;
 use super::ids::FlagKey;
+use super::metadata::Metadata;
 use super::policy::{Experiment, Op, SUBJECT_KEY, TARGETING_KEY, Target, Weight};
 use crate::operators::ranges::Ranges;
 use crate::operators::scheme::Scheme;
@@ -37,6 +38,9 @@ pub const BREAKDOWNS_MAX: usize = 3;
 /// The field of a flag, policy or segment in which an import records what it wrote. It does not affect evaluation, so the
 /// typed documents omit it, and [`Document::to_json_like`] keeps it.
 pub const IMPORTED: &str = "imported";
+
+/// The removal date of a permanent flag.
+pub const NEVER: &str = "never";
 
 /// A flag definition, shared by all environments.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -79,12 +83,15 @@ pub struct Flag {
     /// Whom to ask about it. It gives no rights.
     #[serde(skip_serializing_if = "is_default")]
     pub owner: Option<String>,
-    /// The last day on which it should exist, as `YYYY-MM-DD` in UTC.
+    /// The last day on which it should exist, as `YYYY-MM-DD` in UTC, or [`NEVER`] for a permanent flag.
     #[serde(skip_serializing_if = "is_default")]
     pub remove_by: Option<String>,
     /// A JSON Schema for the values of its variants. The cluster checks it, and it is in no compiled state.
     #[serde(skip_serializing_if = "is_default")]
     pub schema: Option<Value>,
+    /// What applications get with an evaluation's details. It travels beside the compiled states.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub metadata: Metadata,
 }
 
 /// The type of a flag's variants.

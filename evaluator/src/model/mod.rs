@@ -7,6 +7,7 @@ pub(crate) mod fault;
 pub(crate) mod ids;
 pub(crate) mod json;
 pub(crate) mod limits;
+pub(crate) mod metadata;
 pub(crate) mod policy;
 pub(crate) mod project;
 pub(crate) mod retention;

@@ -1,4 +1,4 @@
-//! Project names, and the roles that are limited to one project or to disabling flags.
+//! Project names, and the roles that are limited to one project or to one task.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,7 +15,7 @@ pub enum ProjectError {
     #[error("a project name must have 1 to {NAME_LEN_MAX} letters, digits or any of . _ -")]
     Name,
     /// The role, as it was written.
-    #[error("unknown role {0:?}; expected editor:PROJECT, approver:PROJECT or on-call")]
+    #[error("unknown role {0:?}; expected editor:PROJECT, approver:PROJECT, on-call or gate")]
     Role(String),
 }
 
@@ -48,6 +48,8 @@ pub enum LimitedRole {
     Approver(String),
     /// `on-call` disables any flag.
     OnCall,
+    /// `gate` counts the live reads that a change would move, and writes nothing.
+    Gate,
 }
 
 impl FromStr for LimitedRole {
@@ -59,6 +61,7 @@ impl FromStr for LimitedRole {
             Some(("editor", project)) => checked(project).map(Self::Editor),
             Some(("approver", project)) => checked(project).map(Self::Approver),
             None if text == "on-call" => Ok(Self::OnCall),
+            None if text == "gate" => Ok(Self::Gate),
             _ => Err(ProjectError::Role(text.into())),
         }
     }
@@ -84,6 +87,7 @@ impl fmt::Display for LimitedRole {
             Self::Editor(project) => write!(f, "editor:{project}"),
             Self::Approver(project) => write!(f, "approver:{project}"),
             Self::OnCall => f.write_str("on-call"),
+            Self::Gate => f.write_str("gate"),
         }
     }
 }

@@ -409,6 +409,17 @@ impl Token {
             .contains(&LimitedRole::OnCall)
     }
 
+    /// Whether it may count live reads in an environment, without being an editor.
+    pub fn is_gate(&self, environment: &str) -> bool {
+        self.limited_roles(environment).contains(&LimitedRole::Gate)
+    }
+
+    /// Whether it has that role in any environment.
+    pub fn is_gate_anywhere(&self) -> bool {
+        let mut roles = self.limited_roles.iter().flat_map(BTreeMap::values);
+        roles.any(|roles| roles.contains(&LimitedRole::Gate))
+    }
+
     /// Its holder and limited roles, for a refusal: `token ID is limited to editor:checkout in production`.
     pub fn describe_roles(&self) -> String {
         let holder = match (&self.person, &self.name) {

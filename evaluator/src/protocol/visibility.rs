@@ -1,8 +1,10 @@
-//! Which flags browsers may see. It travels beside the states, because the layout of a state is frozen.
+//! Which flags browsers may see, and the metadata of flags. It travels beside the states, because the layout of a state is frozen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+
+use crate::model::metadata::Metadata;
 
 /// Which of a client's flags a browser token may evaluate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,6 +14,9 @@ pub struct Visibility {
     pub server_only: BTreeSet<String>,
     /// The flags of each application that a browser can be restricted to.
     pub applications: BTreeMap<String, BTreeSet<String>>,
+    /// By flag, for those that have any. No browser gets it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metadata: BTreeMap<String, Metadata>,
 }
 
 impl Visibility {

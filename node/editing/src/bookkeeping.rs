@@ -1,8 +1,8 @@
-//! Recognizes the writes that change no result: those of an owner, project, removal date, description, tag or `track`.
+//! Recognizes the writes that change no result: those of an owner, project, removal date, description, tag, metadata or `track`.
 
 use pennon_evaluator::document::{Document, Flag, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::Machine;
+use pennon_raft_store::machine::{Machine, selectors};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 
 use crate::{stored, visibility};
@@ -45,21 +45,20 @@ pub(crate) fn is_write(before: &Machine, write: &RequestedWrite) -> bool {
 
 pub(crate) fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
     let mut applications = view.objects(Kind::Application, None, None);
-    let has_same_applications = old.tags == new.tags
-        || applications.all(|(id, _)| {
-            let application = stored::value(view, id);
-            let selects = |flag: &Flag| {
-                let mut selected = application["tags"].as_array().into_iter().flatten();
-                selected.any(|one| flag.tags.iter().any(|tag| one == tag))
-            };
-            selects(&old) == selects(&new)
-        });
+    let has_same_applications = (old.tags == new.tags && old.project == new.project) || {
+        let [had, has] = [&old, &new].map(|flag| selectors(Some(&flag.to_json().to_string())));
+        applications.all(|(_, application)| {
+            let wanted = selectors(Some(&application.value));
+            had.is_disjoint(&wanted) == has.is_disjoint(&wanted)
+        })
+    };
     old.owner.clone_from(&new.owner);
     old.project.clone_from(&new.project);
     old.remove_by.clone_from(&new.remove_by);
     old.description.clone_from(&new.description);
     old.tags.clone_from(&new.tags);
     old.schema.clone_from(&new.schema);
+    old.metadata.clone_from(&new.metadata);
     old.track = new.track;
     has_same_applications && old == new
 }

@@ -1,19 +1,47 @@
-//! Finds the flags that are overdue, unused or fully rolled out, across all environments. Pure.
+//! Finds the flags that are overdue, unused, fully rolled out or withdrawn, across all environments. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{CleanupItem, FlagUsage};
-use pennon_evaluator::document::Flag;
+use pennon_evaluator::document::{Flag, NEVER};
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
 use crate::managed::Owners;
 use crate::present::partial_kill_switches;
-use crate::stored::{document, served_policy};
+use crate::present::words::{label, some_of};
+use crate::stored::{self, document, served_policy};
 
 /// Across environments, the first of these that any one of them reports counts.
 const STATUSES: [&str; 4] = ["used", "unknown", "new", "unused"];
+
+/// Services named in one piece of advice.
+const NAMED_MAX: usize = 10;
+
+/// What a service gets when it reads a flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Received {
+    Variant,
+    /// The flag is hidden from it, has another type or serves null.
+    CodeDefault,
+    /// It reads all flags at once, so it may not use this one.
+    InBulk,
+}
+
+/// The usage of one flag in one environment.
+pub struct FlagReads {
+    pub usage: FlagUsage,
+    /// A service whose instances or call sites differ has several entries.
+    pub services: BTreeSet<(String, Received)>,
+}
+
+/// What a flag has served to everyone, in every environment, for the whole period.
+struct Settled {
+    variant: String,
+    /// Whether that is its off variant everywhere.
+    is_withdrawn: bool,
+}
 
 /// Selects flags. What is `None` does not restrict.
 pub struct FlagFilter {
@@ -36,7 +64,7 @@ impl FlagFilter {
 pub struct Survey<'a> {
     pub view: &'a Machine,
     /// By flag. An environment that is missing here may hide any use.
-    pub usage: BTreeMap<EnvironmentKey, BTreeMap<String, FlagUsage>>,
+    pub usage: BTreeMap<EnvironmentKey, BTreeMap<String, FlagReads>>,
     /// The environments that were created during the period.
     pub young: BTreeSet<EnvironmentKey>,
     /// `YYYY-MM-DD` in UTC.
@@ -44,18 +72,19 @@ pub struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    /// The flags that have a reason to be removed, by key. Archived ones are left out.
+    /// The flags that have a reason to be removed, by key. Archived and permanent ones are left out.
     pub fn items(&self, filter: &FlagFilter) -> Vec<CleanupItem> {
         let flags = self.view.objects(Kind::Flag, None, None);
         let items = flags.filter_map(|(id, _)| {
             let flag: Flag = document(self.view, id)?;
-            (!flag.archived && filter.matches(&flag)).then(|| self.item(id.key(), flag))
+            let is_temporary = !flag.archived && flag.remove_by.as_deref() != Some(NEVER);
+            (is_temporary && filter.matches(&flag)).then(|| self.item(id.key(), flag))
         });
         items.filter(|item| !item.reasons.is_empty()).collect()
     }
 
     fn usage_in(&self, environment: &EnvironmentKey, key: &str) -> Option<&FlagUsage> {
-        self.usage.get(environment)?.get(key)
+        Some(&self.usage.get(environment)?.get(key)?.usage)
     }
 
     fn item(&self, key: &str, flag: Flag) -> CleanupItem {
@@ -70,7 +99,11 @@ impl Survey<'_> {
         let times = times.filter_map(|one| one.last_used_at.clone());
         let services = reports.iter().flatten();
         let services = BTreeSet::from_iter(services.flat_map(|one| one.services.iter().flatten()));
-        let variant = self.rolled_out_variant(key, &flag);
+        // An unread flag that is off is simply unused.
+        let is_read = matches!(usage, "used" | "unknown");
+        let settled = self
+            .settled(key, &flag)
+            .filter(|one| is_read || !one.is_withdrawn);
         let mut needed_by = Vec::new();
         let mut reasons = Vec::new();
         if flag
@@ -84,9 +117,13 @@ impl Survey<'_> {
             reasons.push("unused".into());
             needed_by.extend(self.needed_by(key));
         }
-        if variant.is_some() {
-            reasons.push("rolled_out".into());
+        match &settled {
+            Some(one) if one.is_withdrawn => reasons.push("withdrawn".into()),
+            Some(_) => reasons.push("rolled_out".into()),
+            None => {}
         }
+        let variant = settled.map(|one| one.variant);
+        let advice = self.advice(key, &flag, variant.as_deref());
         build!(CleanupItem {
             key: key.into(),
             project: flag.project,
@@ -96,33 +133,110 @@ impl Survey<'_> {
             usage: usage.into(),
             last_used_at: times.max_by_key(|time| time.parse::<jiff::Timestamp>().ok()),
             variant,
+            advice,
             can_archive: usage == "unused" && needed_by.is_empty(),
             needed_by: Some(needed_by).filter(|all| !all.is_empty()),
             services: (!services.is_empty()).then(|| services.into_iter().cloned().collect())
         })
     }
 
-    /// The variant that every environment has served to everyone for the whole period, unless it is the off variant.
-    /// A young environment only has to serve it now, if it has a policy.
-    fn rolled_out_variant(&self, key: &str, flag: &Flag) -> Option<String> {
-        let old = self
-            .view
-            .environments()
-            .filter(|one| !self.young.contains(*one));
-        let mut variants = old.map(|environment| {
-            let variant = self.usage_in(environment, key)?.single_variant.as_ref()?;
+    /// A young environment only has to serve the variant now.
+    fn settled(&self, key: &str, flag: &Flag) -> Option<Settled> {
+        let mut variants = BTreeSet::new();
+        let mut is_withdrawn = true;
+        let mut is_unlaunched = false;
+        let mut has_lasted = false;
+        for environment in self.view.environments() {
+            let usage = self.usage_in(environment, key)?;
             let object = ObjectId::policy(environment.clone(), key);
-            let policy = served_policy(self.view, &object)?;
-            let is_settled = self.view.pending_on(&object).next().is_none();
-            (is_settled && variant != policy.off(flag)).then_some(variant)
+            if self.view.pending_on(&object).next().is_some() {
+                return None;
+            }
+            let Some(policy) = served_policy(self.view, &object) else {
+                // Its readers get the default in their code, which may be any variant.
+                if matches!(usage.status.as_str(), "used" | "unknown") {
+                    return None;
+                }
+                is_unlaunched |= self.is_protected(environment);
+                continue;
+            };
+            let variant = match self.young.contains(environment) {
+                true if partial_kill_switches::exceptions(self.view, &object).is_some() => {
+                    return None;
+                }
+                true => policy.single_variant(flag)?,
+                false => usage.single_variant.as_deref()?,
+            };
+            has_lasted |= !self.young.contains(environment);
+            let is_off = variant == policy.off(flag);
+            // One environment has it off, and another on with the same variant.
+            if !variants.is_empty() && is_off != is_withdrawn {
+                return None;
+            }
+            is_withdrawn = is_off;
+            variants.insert(variant.to_owned());
+        }
+        // Keeping the variant in the code would launch it where nobody has decided that.
+        if !has_lasted || variants.len() > 1 || is_unlaunched && !is_withdrawn {
+            return None;
+        }
+        Some(Settled {
+            variant: variants.pop_first()?,
+            is_withdrawn,
+        })
+    }
+
+    fn is_protected(&self, environment: &EnvironmentKey) -> bool {
+        let settings = stored::value(
+            self.view,
+            &ObjectId::environment_object(environment.shared()),
+        );
+        settings["protected"] == true || self.view.gate(environment.as_str()).is_some()
+    }
+
+    /// One sentence for each group of services that get the same.
+    fn advice(&self, key: &str, flag: &Flag, variant: Option<&str>) -> Vec<String> {
+        let mut by_service = BTreeMap::<&str, BTreeSet<Received>>::new();
+        for reads in self.usage.values().filter_map(|flags| flags.get(key)) {
+            for (service, received) in &reads.services {
+                by_service.entry(service).or_default().insert(*received);
+            }
+        }
+        let mut groups = BTreeMap::<Vec<Received>, Vec<String>>::new();
+        for (service, mut received) in by_service {
+            // Its reads by key say more.
+            if received.len() > 1 {
+                received.remove(&Received::InBulk);
+            }
+            let group = groups.entry(received.into_iter().collect());
+            group.or_default().push(service.into());
+        }
+        let kept = variant.map(|name| label(Some(flag), name));
+        if groups.is_empty() {
+            // Its readers send no counts, or read it only as a prerequisite.
+            return Vec::from_iter(kept.map(|kept| format!("keep variant {kept} in the code")));
+        }
+        let sentences = groups.into_iter().map(|(received, services)| {
+            let names = some_of(&services, NAMED_MAX);
+            match (&received[..], &kept) {
+                ([Received::CodeDefault], _) => {
+                    format!("keep the default in the code of {names}, which gets no variant")
+                }
+                ([Received::Variant], Some(kept)) => {
+                    format!("keep variant {kept} in the code of {names}")
+                }
+                ([Received::InBulk], Some(kept)) => {
+                    format!("keep variant {kept} if the code of {names} uses it, which reads in bulk")
+                }
+                (_, Some(kept)) => format!(
+                    "check each read in {names}: some get variant {kept}, and some the default in the code"
+                ),
+                (_, None) => {
+                    format!("settle on one variant, then remove it from the code of {names}")
+                }
+            }
         });
-        let first = variants.next()??;
-        let mut young = self.young.iter().filter_map(|environment| {
-            served_policy(self.view, &ObjectId::policy(environment.clone(), key))
-        });
-        (variants.all(|one| one == Some(first))
-            && young.all(|policy| policy.single_variant(flag) == Some(first.as_str())))
-        .then(|| first.clone())
+        sentences.collect()
     }
 
     /// Its pending changes and running experiments, and the flags that have it as a prerequisite, unless they are archived.
@@ -196,7 +310,11 @@ mod tests {
                 status: status.into(),
                 single_variant: variant.map(Into::into)
             });
-            usage.insert(environment, BTreeMap::from([("f".to_owned(), report)]));
+            let reads = FlagReads {
+                usage: report,
+                services: BTreeSet::new(),
+            };
+            usage.insert(environment, BTreeMap::from([("f".to_owned(), reads)]));
         }
         let survey = Survey {
             view: &view,
@@ -230,7 +348,7 @@ mod tests {
             ([None, Some("on")], None),
             ([Some("on"), None], None),
             ([Some("on"), Some("blue")], None),
-            ([Some("off"), Some("off")], None),
+            ([Some("on"), Some("off")], None),
         ] {
             let item = judged("2030-01-01", variants.map(|variant| ("used", variant)));
             assert_eq!(item.variant.as_deref(), expected, "{variants:?}");

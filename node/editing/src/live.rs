@@ -12,7 +12,7 @@ use pennon_evaluator::document::{Flag, is_enabled};
 use pennon_evaluator::wire::ProposalMessage;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, TokenRole};
 use pennon_raft_store::command::{CompiledChange, Kind, ObjectId};
-use pennon_raft_store::machine::Machine;
+use pennon_raft_store::machine::{Gates, Machine};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
@@ -544,21 +544,42 @@ impl PlannedChange<'_> {
         (flag.variants[control] != true).then(|| control.into())
     }
 
-    /// Counts can answer a question about one subject, so asking needs the rights of serving the change. (I12)
+    /// Counts can answer a question about one subject, so asking needs the rights of serving the change, or the role
+    /// that an admin has given for this. (I12)
     fn check(&self, proposal: &Proposal) -> Result<(), Unavailable> {
-        if !self.has_role(proposal, TokenRole::Editor) {
+        let environment = proposal.environment.as_str();
+        let is_gate = self
+            .caller
+            .token()
+            .is_some_and(|token| token.is_gate(environment));
+        if !is_gate && !self.has_role(proposal, TokenRole::Editor) {
             return Err(Unavailable::NoRole);
         }
         if is_turned_off(self.before, &proposal.environment) {
             return Err(Unavailable::TurnedOff);
         }
-        if self.before.requires_approval(proposal.environment.as_str())
+        if !is_gate
             && !self.is_stored
+            && self.needs_approval(proposal)
             && !self.has_role(proposal, TokenRole::Approver)
         {
             return Err(Unavailable::NotRequested);
         }
         Ok(())
+    }
+
+    fn needs_approval(&self, proposal: &Proposal) -> bool {
+        let environment = &proposal.environment;
+        let keys = proposal.changes.iter().map(|change| &change.key);
+        let objects = Vec::from_iter(keys.flat_map(|key| objects_of(environment, key)));
+        let puts = objects
+            .iter()
+            .filter_map(|object| Some((object, &*self.after.object(object)?.value)));
+        let gates = Gates::new(self.before, puts);
+        objects.iter().any(|object| {
+            let projects = gates.projects(environment.as_str(), object, None);
+            !projects.is_empty()
+        })
     }
 
     /// For the project that each changed object has, and for the one that it would have.

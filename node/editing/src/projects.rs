@@ -1,13 +1,13 @@
 //! The warnings about what a write does to projects. The leader enforces their rights.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
+use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, project_in};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
+use serde_json::Value;
 
 use crate::caller::Caller;
 use crate::present::words::some_of;
@@ -25,7 +25,7 @@ pub fn dependents<'a>(
     for object in written {
         let mut users = Vec::new();
         for environment in view.served_by(object) {
-            users.extend(users_of(view, &environment, object));
+            users.extend(view.dependents_of(&environment, object));
         }
         users.retain(|(policy, _)| caller.may_see(policy)); // I12
         if users.is_empty() {
@@ -98,49 +98,7 @@ fn use_in_words(flags: &[String], environment: &str, Use { used, pending }: &Use
 /// Whether any policy depends on an object, now or after a pending change.
 pub fn is_used(view: &Machine, object: &ObjectId) -> bool {
     let mut environments = view.served_by(object).into_iter();
-    environments.any(|environment| !users_of(view, &environment, object).is_empty())
-}
-
-/// The policies in an environment that depend on a flag, a policy or a segment, directly or not. Those that do so only
-/// after a pending change have its key.
-pub(crate) fn users_of(
-    view: &Machine,
-    environment: &EnvironmentKey,
-    object: &ObjectId,
-) -> BTreeMap<ObjectId, Option<Arc<str>>> {
-    let of_state = |state: &StateKey| match state.kind() {
-        StateKind::Flag => ObjectId::policy(environment.clone(), state.shared()),
-        _ => ObjectId::segment(environment.clone(), state.shared()),
-    };
-    let used = match object.kind() {
-        Kind::Flag => ObjectId::policy(environment.clone(), object.key_arc()),
-        Kind::Policy | Kind::Segment => object.clone(),
-        Kind::Overlay | Kind::PartialKillSwitch => object.sibling(Kind::Policy),
-        _ => return BTreeMap::new(),
-    };
-    let mut users = BTreeMap::new();
-    // Stored dependencies go to the front, so that all of them are found before any that is only pending.
-    let mut unvisited = VecDeque::from([(used, None)]);
-    while let Some((used, pending)) = unvisited.pop_front() {
-        if users.contains_key(&used) {
-            continue;
-        }
-        let kind = match used.kind() {
-            Kind::Policy => StateKind::Flag,
-            _ => StateKind::Segment,
-        };
-        if let Ok(state) = StateKey::new(kind, used.key()) {
-            for user in view.users_of(environment, &state) {
-                unvisited.push_front((of_state(user), pending.clone()));
-            }
-        }
-        let future = view.future_users_of(&used);
-        unvisited.extend(future.map(|(user, key)| (user.clone(), Some(key.clone()))));
-        users.insert(used, pending);
-    }
-    let is_start = |user: &ObjectId| object.kind() != Kind::Segment && user.key() == object.key();
-    users.retain(|user, _| user.kind() == Kind::Policy && !is_start(user));
-    users
+    environments.any(|environment| !view.dependents_of(&environment, object).is_empty())
 }
 
 /// A value without the field `project` takes its object out of the project, which a replacement can do by mistake.
@@ -156,4 +114,39 @@ pub fn left(before: &Machine, write: &RequestedWrite) -> Option<Warning> {
     project_in(text)
         .is_none()
         .then(|| Code::LeavesProject.warning(message))
+}
+
+/// A mistyped project guards, selects and reports nothing.
+pub fn unknown(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+    let mut named = BTreeSet::new();
+    let mut created = BTreeSet::new();
+    for write in writes {
+        let Operation::Put(text) = &write.operation else {
+            continue;
+        };
+        let field = match write.object.kind() {
+            Kind::Environment => "require_approval_for",
+            Kind::Application | Kind::Webhook => "projects",
+            _ => continue,
+        };
+        // The planner refuses a value that cannot be read.
+        let value: Value = serde_json::from_str(text).unwrap_or_default();
+        let names = value[field].as_array().into_iter().flatten();
+        named.extend(names.filter_map(Value::as_str).map(String::from));
+    }
+    if named.is_empty() {
+        return Vec::new();
+    }
+    for write in writes.iter().filter(|one| one.object.kind() == Kind::Flag) {
+        if let Operation::Put(text) = &write.operation {
+            created.extend(project_in(text));
+        }
+    }
+    let stored = before.objects(Kind::Flag, None, None);
+    let mut known = BTreeSet::from_iter(stored.filter_map(|(_, flag)| project_in(&flag.value)));
+    known.append(&mut created);
+    let warnings = named.difference(&known).map(|name| {
+        Code::UnknownProject.warning(format!("no flag has project {name}; check its spelling"))
+    });
+    warnings.collect()
 }

@@ -1,13 +1,12 @@
 //! The flags that a change set takes from the services that may read them. Pure: the node knows who does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::Machine;
+use pennon_raft_store::machine::{Machine, selectors};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
-use serde::Deserialize;
 
 use crate::lint::Objects;
 use crate::stored::{self, document};
@@ -125,16 +124,6 @@ fn retirement(view: &Machine, object: &ObjectId, text: Option<&str>) -> Option<C
     is_retyped.then_some(Cause::ChangeOfType)
 }
 
-/// Of a definition or an application. The planner refuses a value in which they cannot be read.
-fn tags(text: Option<&str>) -> BTreeSet<String> {
-    #[derive(Deserialize)]
-    struct Tagged {
-        tags: Option<BTreeSet<String>>,
-    }
-    let tagged = text.and_then(|text| serde_json::from_str::<Tagged>(text).ok());
-    tagged.and_then(|one| one.tags).unwrap_or_default()
-}
-
 fn from_applications(view: &Machine, texts: &Texts<'_>) -> Vec<Removal> {
     let mut found = Vec::new();
     // Every write comes here, and a count would visit all objects.
@@ -142,8 +131,9 @@ fn from_applications(view: &Machine, texts: &Texts<'_>) -> Vec<Removal> {
         return found;
     }
     let tags_after =
-        |object: &ObjectId| tags(texts.get(object).copied().unwrap_or(view.text(object)));
-    let loses_tag = |object: &ObjectId| !tags(view.text(object)).is_subset(&tags_after(object));
+        |object: &ObjectId| selectors(texts.get(object).copied().unwrap_or(view.text(object)));
+    let loses_tag =
+        |object: &ObjectId| !selectors(view.text(object)).is_subset(&tags_after(object));
     let edited = texts
         .iter()
         .filter(|(object, text)| object.kind() == Kind::Flag && text.is_some());

@@ -260,7 +260,11 @@ pub fn applied_files(
     let writes = ids.into_iter().filter_map(|id| {
         let object = AppliedFile::subject_or_self(&id);
         let after = wanted.get(&object).map(|text| &**text);
-        let text = match records.get(&id) {
+        // A placeholder stands for no record, in the backup and now.
+        let is_record = |text: &&str| !AppliedFile::parse(text).is_ok_and(|one| one.is_placeholder);
+        let backed_up_text = records.get(&id).map(|text| &**text).filter(is_record);
+        backed_up_text.or(view.text(&id).filter(is_record))?;
+        let text = match backed_up_text {
             Some(text) => text,
             // Its file came later, so only what that file has in addition to the backup is an edit.
             None if backed_up.contains_key(&object) => r#"{"is_released":true}"#,

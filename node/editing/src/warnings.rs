@@ -125,6 +125,7 @@ impl ChangeSet<'_> {
                 .iter()
                 .filter_map(|write| projects::left(before, write)),
         );
+        found.extend(projects::unknown(before, writes));
         if let more @ 1.. = found.len().saturating_sub(WARNINGS_MAX) {
             found.truncate(WARNINGS_MAX);
             found.push(Code::Note.warning(format!("{more} more warnings are not shown")));

@@ -79,7 +79,7 @@ pub struct Series<Text = String> {
     /// Empty for bulk reads and lost ones.
     pub flag: Text,
     pub result: ReadResult,
-    /// The variant or the attribute.
+    /// The variant, the attribute, or the restrictions of a bulk reader.
     pub name: Text,
 }
 
@@ -90,6 +90,11 @@ impl<Text: AsRef<str> + Default> Series<Text> {
             result,
             name: Text::default(),
         }
+    }
+
+    /// Whether it counts the bulk reads of a token without restrictions.
+    pub fn reads_any_flag(&self) -> bool {
+        self.result == ReadResult::Bulk && self.name.as_ref().is_empty()
     }
 
     /// Identifies the series. `buffer` is scratch space.

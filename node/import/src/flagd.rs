@@ -5,7 +5,9 @@ mod references;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_evaluator::{FlagKey, Op, SUBJECT_KEY, Scheme};
+use pennon_evaluator::{
+    FlagKey, METADATA_ENTRIES_MAX, Metadata, Op, SUBJECT_KEY, Scheme, metadata_error,
+};
 use serde_json::{Map, Value, json};
 
 use self::references::Evaluators;
@@ -56,9 +58,6 @@ pub(super) fn translate(
     let mut evaluators = Vec::new();
     let mut budget = FILE_GROWTH_MAX;
     for definition in &definitions {
-        let names = fields(&definition.content["metadata"]).map(|(name, _)| name.clone());
-        out.notes
-            .extend(metadata_note("the flag set's", names.collect()));
         dropped.search("the file", &definition.content, FILE_FIELDS);
         evaluators.push(Evaluators::new(&definition.content["$evaluators"]));
         budget += 4 * memory(&definition.content);
@@ -72,7 +71,12 @@ pub(super) fn translate(
         }
         let translated = if let [(at, only)] = same[..] {
             dropped.search(key, only.value, FLAG_FIELDS);
-            flag(key, only.value, &mut evaluators[at], &mut budget, sdks)
+            let levels = [
+                &definitions[at].content["metadata"],
+                &only.value["metadata"],
+            ];
+            let translated = flag(key, only.value, &mut evaluators[at], &mut budget, sdks);
+            translated.map(|translated| with_metadata(translated, levels))
         } else {
             let selectors = same
                 .iter()
@@ -93,11 +97,29 @@ fn defined_twice(selectors: &BTreeSet<String>) -> String {
     }
 }
 
-fn metadata_note(whose: &str, names: BTreeSet<String>) -> Option<String> {
-    (!names.is_empty()).then(|| {
-        let names = named(&names);
-        format!("{whose} metadata ({names}) is not imported, so clients cannot read it")
-    })
+/// Adds the metadata of the flag set, and then the flag's own, which wins as it does in flagd.
+fn with_metadata(mut out: Translated, levels: [&Value; 2]) -> Translated {
+    let mut metadata = Metadata::new();
+    let mut left_out = BTreeSet::new();
+    for (name, value) in levels.into_iter().flat_map(fields) {
+        let has_room = metadata.len() < METADATA_ENTRIES_MAX || metadata.contains_key(name);
+        if has_room && metadata_error(name, value).is_none() {
+            metadata.insert(name.clone(), value.clone());
+        } else if name != "flagSetId" {
+            // The set's name is the import's source, and clients get their environment under this name.
+            left_out.insert(name.clone());
+        }
+    }
+    if !left_out.is_empty() {
+        out.notes.insert(format!(
+            "the metadata {} is not imported, because Pennon reserves the name or limits the value",
+            named(&left_out)
+        ));
+    }
+    if let Some(flag) = &mut out.flag {
+        flag.metadata = metadata;
+    }
+    out
 }
 
 /// Takes the memory that it needs from `budget`.
@@ -159,11 +181,6 @@ fn flag<'a>(
              flagd; the caller's default is served instead"
         ));
     }
-    let names = fields(&flag["metadata"]).map(|(name, _)| name.clone());
-    translator
-        .out
-        .notes
-        .extend(metadata_note("its", names.collect()));
     translator.out.define(
         variants.clone(),
         CALLER_DEFAULT,

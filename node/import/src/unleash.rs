@@ -3,7 +3,7 @@
 pub(super) mod forms;
 
 use pennon_evaluator::document::{Bucketing, Share};
-use pennon_evaluator::{NOW, Op, SUBJECT_KEY, Scheme};
+use pennon_evaluator::{NOW, Op, SUBJECT_KEY, Scheme, check_project_name};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -219,6 +219,12 @@ fn segment_key(id: i64) -> String {
 }
 
 impl Feature {
+    /// Unleash puts a feature into `default` if nobody has chosen a project.
+    fn project(&self) -> Option<String> {
+        let is_usable = self.project != "default" && check_project_name(&self.project).is_ok();
+        is_usable.then(|| self.project.clone())
+    }
+
     /// Its tags, and what else Unleash sorts features by. The defaults need no tag.
     fn tags(&self) -> Vec<String> {
         let mut tags = Vec::new();
@@ -374,6 +380,7 @@ impl Source {
         if let Some(defined) = &mut flag.flag {
             defined.track = feature.impression_data;
             defined.tags = feature.tags();
+            defined.project = feature.project();
         }
         self.variants(true.into(), feature, &Strategy::default(), &mut variants)?;
         segments.extend(generated);
@@ -383,6 +390,7 @@ impl Source {
         variants.define(values, DISABLED, Some(&format!("The variant of {name}")));
         if let Some(defined) = &mut variants.flag {
             defined.tags = feature.tags();
+            defined.project = feature.project();
         }
         Ok(vec![flag, variants])
     }

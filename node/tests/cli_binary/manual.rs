@@ -231,7 +231,7 @@ fn replay(name: &str, before: impl Fn(&Single, usize)) {
 /// `cargo test` needs only a Rust toolchain, so a page that uses another program is skipped without it.
 /// In CI that is a failure, because nobody would notice the skip.
 #[expect(clippy::print_stderr, reason = "the test harness cannot report a skip")]
-fn lacks(program: &str) -> bool {
+pub(crate) fn lacks(program: &str) -> bool {
     let is_missing = Command::new(program).arg("--version").output().is_err();
     if is_missing {
         let is_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty());
@@ -298,12 +298,50 @@ fn the_ci_recipe_fails_only_on_a_wrong_result() {
 }
 
 #[test]
+fn the_recipe_for_dead_code_follows_constants() {
+    if lacks("jq") {
+        return;
+    }
+    let (node, page) = repository();
+    for key in [
+        "typed",
+        "template",
+        "wrapped",
+        "field",
+        "listed",
+        "dead-field",
+    ] {
+        node.run(&format!("flag create {key}")).exits(0);
+    }
+    let registry = [
+        r#"public const string OldBanner = "old-banner";"#,
+        r#"const TYPED: &str = "typed";"#,
+        "const TEMPLATE = `template`",
+        "export const WRAPPED =\n  'wrapped';",
+        "  field: ['public'],",
+        "  'dead-field': ['public'],",
+        r#"  LISTED("listed"),"#,
+    ];
+    std::fs::write(page.file("src/flags.ts"), registry.join("\r\n")).unwrap();
+    let code = "on(Keys.TYPED); on(WRAPPED); on(TEMPLATE); if (features.field) {} // OldBannerText";
+    std::fs::write(page.file("src/app.ts"), code).unwrap();
+    let output = page.run("author", "REGISTRY=src/flags.ts sh unmentioned.sh src");
+    assert_eq!(output, "dead-field\nlisted\nold-banner\nDONE\n");
+}
+
+#[test]
 fn skill() {
     let (node, page) = guide("guides/SKILL.md");
     node.run("env create staging").exits(0);
-    let (_, block) = page.text.split_once("```sh\n").unwrap();
-    let output = page.run("author", block.split_once("```").unwrap().0);
+    let [list, add] = [1, 2].map(|at| {
+        let block = page.text.split("```sh\n").nth(at).unwrap();
+        block.split_once("```").unwrap().0
+    });
+    let output = page.run("author", add);
     assert!(output.contains("RULE_MATCH"), "{output}");
+    if !lacks("jq") {
+        assert_eq!(page.run("author", list), "dark-mode\nDONE\n");
+    }
 }
 
 #[test]

@@ -297,3 +297,28 @@ fn a_team_brings_back_its_own_kill_switch() {
     run(&format!("undo {version}"));
     run("kill-switch get cart -e prod").prints("INC-1");
 }
+
+#[test]
+fn a_held_level_stores_nothing_that_the_previous_release_cannot_read() {
+    let floor = pennon_raft_store::level::FLOOR.to_string();
+    let held = Single::start_with(&[
+        ("PENNON_MAX_FEATURE_LEVEL", &floor),
+        ("PENNON_WEBHOOK_ALLOW", "http://127.0.0.1:9/"),
+    ]);
+    held.run("env create prod").exits(0);
+    held.run("flag create f --project shop").exits(0);
+    let admin = held.run("token create --kind admin").exits(0).out;
+    for line in [
+        "env edit prod --require-approval-for shop",
+        r#"app put shop --value {"projects":["shop"]}"#,
+        "webhook create chat http://127.0.0.1:9/ --project shop",
+        "flag edit f --metadata tier=1",
+        "flag edit f --metadata tier=1 --at +1d",
+        "flag edit f --remove-by never",
+        "token create --role gate --env prod",
+    ] {
+        let said = held.run(&format!("{line} --token {admin}"));
+        assert_ne!(said.code, Some(0), "{line}");
+        said.complains("level");
+    }
+}

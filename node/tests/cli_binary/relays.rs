@@ -170,3 +170,32 @@ fn a_recovery_keeps_off_what_a_relay_knows_to_be_off() {
         );
     }
 }
+
+#[test]
+fn a_relay_serves_an_application_of_projects_and_passes_metadata_on() {
+    let region = Region::start();
+    eventually("level 16", || {
+        let level = region.run("cluster status -o json").json()["feature_level"].as_u64();
+        level.filter(|level| *level >= 16)
+    });
+    region.run("flag edit pay --project payments --metadata tier=1 --metadata build=1.10");
+    region.run(r#"app put shop --value {"projects":["payments"]}"#);
+    let token = region
+        .run("token create --kind server -e prod --app shop")
+        .out;
+    fs::write(region.folder.path("shop.token"), token).unwrap();
+    let line = format!(
+        "eval --all -e prod --subject ada -o json --token-file shop.token --url {}",
+        region.relay_url
+    );
+    let items = eventually("the relay to know the token", || {
+        let said = region.folder.run(&line);
+        (said.code == Some(0)).then(|| said.json()["items"].take())
+    });
+    assert_eq!(items.as_array().unwrap().len(), 1, "{items}");
+    assert_eq!(items[0]["flag"], "pay");
+    assert_eq!(
+        items[0]["metadata"],
+        serde_json::json!({"tier": 1, "build": "1.10"})
+    );
+}

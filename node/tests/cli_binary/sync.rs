@@ -3,8 +3,11 @@
 #![allow(clippy::print_stdout, reason = "a search reports what it did")]
 
 mod binary;
+mod disables;
 mod laws;
+mod layout;
 mod memory;
+mod workflow;
 
 use std::fs;
 use std::path::PathBuf;
@@ -164,7 +167,8 @@ fn a_conflict_stops_everything_and_says_how_to_settle_it() {
     ]);
     pipeline.commit(POLICY, "default", json!({"variant": "off"}));
     pipeline.commit("main/flags/b.json", "description", json!("new"));
-    let version = pipeline.version();
+    let audit = || pipeline.run("audit -o json").exits(0).json()["items"].take();
+    let before = audit();
     let said = pipeline
         .run(SYNC)
         .exits(4)
@@ -175,7 +179,7 @@ fn a_conflict_stops_everything_and_says_how_to_settle_it() {
         .run("sync -f DIR/main --dry-run --markdown")
         .exits(4)
         .prints("incident-7");
-    assert_eq!(pipeline.version(), version);
+    assert_eq!(audit(), before);
 }
 
 #[test]
@@ -370,8 +374,8 @@ fn a_write_from_files_without_a_record_invalidates_only_that_of_apply() {
 #[test]
 fn an_approval_carries_the_records_and_merges_a_manual_change() {
     let pipeline = Pipeline::new();
-    pipeline.all(&[SYNC]);
-    pipeline.commit("main/flags/a.json", "description", json!("requested"));
+    pipeline.all(&[SYNC, "env edit prod --require-approval true"]);
+    pipeline.commit("main/flags/a.json", "track", json!(true));
     let request = || {
         pipeline
             .run(&format!("{SYNC} --request-approval -o json"))

@@ -161,3 +161,46 @@ fn a_message_says_whether_a_flag_with_many_targets_is_on() {
         assert_eq!(count(text), expected, "{text}: {all:#?}");
     }
 }
+
+#[test]
+fn a_webhook_with_a_project_gets_only_what_affects_its_flags() {
+    let (url, bodies) = receiver();
+    let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
+    let node = crate::import::at_current_level(node);
+    for line in [
+        "env create a",
+        "flag create pay --project payments",
+        "flag create rank --project search",
+        "segment add beta ada -e a",
+    ] {
+        node.run(line).exits(0);
+    }
+    node.run_with("rule add pay -e a --serve on --when", &["in_segment beta"])
+        .exits(0);
+    for line in [
+        &format!("webhook create chat {url} --project payments"),
+        "flag enable rank -e a --reason other",
+        "flag enable pay -e a --reason own",
+        "flag disable rank -e a --at +1d --reason other",
+        "segment add beta bob -e a --reason used",
+        "flag disable pay -e a --at +1d --reason scheduled",
+        "flag edit pay --project search --reason left",
+        "flag edit pay --owner ada --reason other",
+        "flag edit rank --project payments --reason entered",
+    ] {
+        node.run(line).exits(0);
+    }
+    let mut reasons = Vec::new();
+    while reasons.last().is_none_or(|last| last != "entered") {
+        let body = bodies.recv_timeout(Duration::from_secs(60)).unwrap();
+        let data = serde_json::from_str::<Value>(&body).unwrap()["data"].take();
+        reasons.push(
+            data["reason"]
+                .as_str()
+                .or(data["detail"].as_str())
+                .unwrap_or(&body)
+                .to_owned(),
+        );
+    }
+    assert_eq!(reasons, ["own", "used", "scheduled", "left", "entered"]);
+}

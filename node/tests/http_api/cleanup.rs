@@ -179,3 +179,146 @@ async fn a_new_environment_leaves_unused_and_rolled_out_flags_listed() {
     assert!(item(&admin, "70s", "a").await["variant"].is_null());
     node.shutdown().await;
 }
+
+async fn after_two_minutes(admin: &Holder<'_>, reads: &[(&str, &str, &str, &str)]) {
+    tokio::time::sleep(std::time::Duration::from_secs(120)).await;
+    for (environment, service, key, result) in reads {
+        let counts = json!([{"flag": key, "result": result, "name": "", "count": 1}]);
+        let path = format!("/v1/environments/{environment}/usage");
+        let body = Some(json!({"flags": [], "counts": counts}));
+        let headers = [("pennon-service", *service)];
+        assert_eq!(admin.send("POST", &path, &headers, body).await.status, 204);
+    }
+}
+
+async fn reasons(admin: &Holder<'_>, key: &str) -> Value {
+    item(admin, "70s", key).await["reasons"].take()
+}
+
+async fn edit_definition(admin: &Holder<'_>, key: &str, name: &str, value: &str) {
+    let path = format!("/v1/flags/{key}");
+    let mut definition = admin.get(&path).await.ok().json["value"].take();
+    definition[name] = value.into();
+    let any = [("if-match", "*")];
+    admin.send("PUT", &path, &any, Some(definition)).await.ok();
+}
+
+async fn read_in_bulk(reader: &Holder<'_>, environment: &str) {
+    let path = format!("/v1/environments/{environment}/ofrep/v1/evaluate/flags");
+    let body = Some(json!({"context": {"targetingKey": "ada"}}));
+    reader
+        .send("POST", &path, &[("pennon-service", "app")], body)
+        .await
+        .ok();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_owner_does_not_hide_a_flag_but_permanence_does() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let admin = admin(&api).await;
+    after_two_minutes(&admin, &[]).await;
+    edit_definition(&admin, "a", "owner", "ada").await;
+    assert_eq!(reasons(&admin, "a").await, json!(["unused", "rolled_out"]));
+    edit_definition(&admin, "a", "remove_by", "never").await;
+    assert!(item(&admin, "70s", "a").await.is_null());
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_environment_without_a_policy_counts_only_if_it_is_protected_or_read() {
+    for (settings, reader, is_rolled_out) in [
+        (json!({}), None, true),
+        (json!({"protected": true}), None, false),
+        (json!({}), Some("by key"), false),
+        (json!({}), Some("in bulk"), false),
+    ] {
+        let (node, api) = furnished().await;
+        api.upgraded().await;
+        let admin = admin(&api).await;
+        admin.create("/v1/environments/test", settings).await;
+        let mut reads = vec![("prod", "shop", "a", "variant")];
+        reads.extend((reader == Some("by key")).then_some(("test", "shop", "a", "not_found")));
+        after_two_minutes(&admin, &reads).await;
+        if reader == Some("in bulk") {
+            read_in_bulk(
+                &issue(&admin, NewToken::server("test"), json!({})).await,
+                "test",
+            )
+            .await;
+        }
+        let is_listed = reasons(&admin, "a").await == json!(["rolled_out"]);
+        assert_eq!(is_listed, is_rolled_out, "{reader:?}");
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feature_that_is_off_and_read_is_withdrawn_with_advice_for_each_service() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let admin = admin(&api).await;
+    admin
+        .post("/v1/environments/prod/flags/a:disable", json!({}))
+        .await
+        .ok();
+    let reads = [
+        ("prod", "shop", "a", "variant"),
+        ("prod", "web", "a", "not_found"),
+        ("prod", "jobs", "a", "variant"),
+        ("prod", "jobs", "a", "wrong_type"),
+    ];
+    after_two_minutes(&admin, &reads).await;
+    let found = item(&admin, "70s", "a").await;
+    assert_eq!(found["reasons"], json!(["withdrawn"]));
+    let expected = [
+        "keep variant false in the code of shop",
+        "check each read in jobs: some get variant false, and some the default in the code",
+        "keep the default in the code of web, which gets no variant",
+    ];
+    assert_eq!(found["advice"], json!(expected));
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bulk_read_casts_doubt_only_on_the_flags_of_its_token() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let admin = add_flags(&api).await;
+    let mut policy = serving("on");
+    policy["prerequisites"] = json!([{"flag": "a", "variants": ["on"]}]);
+    admin
+        .create("/v1/environments/prod/policies/rank", policy)
+        .await;
+    admin
+        .create("/v1/applications/finder", json!({"projects": ["search"]}))
+        .await;
+    let reader = issue(
+        &admin,
+        NewToken::server("prod"),
+        json!({"application": "finder"}),
+    )
+    .await;
+    after_two_minutes(&admin, &[]).await;
+    read_in_bulk(&reader, "prod").await;
+    for (key, usage) in [("rank", "unknown"), ("a", "unknown"), ("cart", "unused")] {
+        assert_eq!(item(&admin, "70s", key).await["usage"], usage, "{key}");
+        let path = format!("/v1/flags/{key}?dry_run=true");
+        let mut archived = admin.get(&format!("/v1/flags/{key}")).await.json["value"].take();
+        archived["archived"] = true.into();
+        let review = admin
+            .send("PUT", &path, &[("if-match", "*")], Some(archived))
+            .await;
+        assert!(
+            key != "cart" || !review.text.contains("in bulk"),
+            "{}",
+            review.text
+        );
+        assert!(
+            key != "rank" || review.text.contains("in bulk"),
+            "{}",
+            review.text
+        );
+    }
+    node.shutdown().await;
+}

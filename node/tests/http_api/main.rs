@@ -39,6 +39,7 @@ mod kill_switch;
 mod late_outcomes;
 mod live_reviews;
 mod markers;
+mod metadata;
 mod neighbors;
 mod ofrep_stream;
 mod openfeature;

@@ -177,7 +177,7 @@ async fn only_visible_flags_and_their_variants_are_counted_and_a_reporting_page_
         .await
         .ok();
     let usage = format!("{PROD}/usage");
-    assert!(!admin.get(&usage).await.ok().text.contains("all flags"));
+    assert!(!admin.get(&usage).await.ok().text.contains("read in bulk"));
     let metrics = admin.get("/v1/usage/metrics").await.ok().text;
     let series = Vec::from_iter(metrics.lines().filter(|line| line.contains("flag=\"")));
     assert!(
@@ -185,7 +185,7 @@ async fn only_visible_flags_and_their_variants_are_counted_and_a_reporting_page_
         "{metrics}"
     );
     browser.post(&bulk, json!({})).await.ok();
-    assert!(admin.get(&usage).await.ok().text.contains("all flags"));
+    assert!(admin.get(&usage).await.ok().text.contains("read in bulk"));
     node.shutdown().await;
 }
 

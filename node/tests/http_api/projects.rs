@@ -1,5 +1,7 @@
 //! The rights of a project's editor and approver, and of the on-call role, on every path (I12).
 
+mod approval;
+
 use pennon_client::admin::NewToken;
 use serde_json::{Value, json};
 

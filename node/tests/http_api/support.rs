@@ -442,7 +442,11 @@ fn forbid_unknown_fields(schema: &mut Value) {
     match schema {
         Value::Object(keywords) => {
             keywords.values_mut().for_each(forbid_unknown_fields);
-            if keywords.contains_key("properties") {
+            // An object with entries of the user's own says which type they have.
+            let is_map = keywords
+                .get("additionalProperties")
+                .is_some_and(Value::is_object);
+            if keywords.contains_key("properties") && !is_map {
                 keywords.insert("additionalProperties".into(), false.into());
             }
         }

@@ -7,7 +7,9 @@ use crate::model::values::{AppliedFile, StoredValue};
 impl Machine {
     /// What a directory said last about an object.
     pub fn applied_file(&self, directory: &str, object: &ObjectId) -> Option<AppliedFile> {
-        AppliedFile::parse(&self.object(&AppliedFile::id(directory, object))?.value).ok()
+        let stored = self.object(&AppliedFile::id(directory, object))?;
+        let record = AppliedFile::parse(&stored.value).ok()?;
+        (!record.is_placeholder).then_some(record)
     }
 
     /// The objects that a directory has records of.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pennon_evaluator::{
-    KEY_LEN_MAX, Limits, Retention, Setting, StateKey, StateKind, Token, TokenId,
+    KEY_LEN_MAX, Limits, Metadata, Retention, Setting, StateKey, StateKind, Token, TokenId,
 };
 use serde::Deserialize;
 
@@ -52,6 +52,11 @@ impl Machine {
         self.server_only.contains(flag)
     }
 
+    /// The metadata of a flag, if it has any.
+    pub fn metadata(&self, flag: &str) -> Option<&Metadata> {
+        self.metadata.get(flag).map(Arc::as_ref)
+    }
+
     /// Takes note of what an object was and is; `None` where it does not exist.
     pub(super) fn derive(&mut self, id: &ObjectId, before: Option<&str>, now: Option<&str>) {
         match id.kind() {
@@ -63,6 +68,7 @@ impl Machine {
             }
             Kind::Flag => {
                 self.tag(id.key(), before, now);
+                self.note_metadata(id, now);
                 if now.is_some_and(says_server_only) {
                     self.server_only.insert(id.key_arc());
                 } else {
@@ -84,6 +90,18 @@ impl Machine {
         let id = TokenId::try_from(object.key()).ok();
         let token = id.and_then(|id| Token::parse(&id, now).ok());
         self.tokens.insert(object.key_arc(), token.map(Arc::new));
+    }
+
+    /// Leaves the map untouched if nothing differs, so that streams can compare it by its address.
+    fn note_metadata(&mut self, flag: &ObjectId, definition: Option<&str>) {
+        let metadata = definition.and_then(metadata_in);
+        if metadata.as_ref() == self.metadata(flag.key()) {
+            return;
+        }
+        match metadata {
+            Some(metadata) => self.metadata.insert(flag.key_arc(), Arc::new(metadata)),
+            None => self.metadata.remove(flag.key()),
+        };
     }
 
     fn tag(&mut self, flag: &str, before: Option<&str>, now: Option<&str>) {
@@ -122,27 +140,57 @@ fn says_server_only(definition: &str) -> bool {
             .map_or(true, |read| read.server_only == Some(true))
 }
 
+/// The planner stores only metadata that can be read.
+fn metadata_in(definition: &str) -> Option<Metadata> {
+    #[derive(Deserialize)]
+    struct Described {
+        metadata: Option<Metadata>,
+    }
+    if !definition.contains("metadata") && !definition.contains('\\') {
+        return None;
+    }
+    let read: Described = serde_json::from_str(definition).ok()?;
+    read.metadata.filter(|entries| !entries.is_empty())
+}
+
+/// Makes a tag of a project's name. No application can name such a tag, because it is a control character.
+const PROJECT_PREFIX: char = '\0';
+
 /// A tag; most stand in the text as they are read.
 #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tag<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
 /// The tags in a FlagConfig or an application, as far as they can be read and asked for.
+///
+/// A flag's project and an application's projects count as tags. So one index serves both, and a relay needs no more.
 pub(super) fn tags(value: Option<&str>) -> BTreeSet<Tag<'_>> {
     /// No more of it than is needed; the rest may be of another release.
     #[derive(Default, Deserialize)]
     struct Tagged<'a> {
         #[serde(borrow)]
         tags: Option<Vec<Tag<'a>>>,
+        project: Option<String>,
+        projects: Option<Vec<String>>,
     }
     // Most have none, and are not read: the name is in the text, or written with an escape.
-    let may_have = |text: &&str| text.contains("tags") || text.contains('\\');
+    let may_have =
+        |text: &&str| text.contains("tags") || text.contains("project") || text.contains('\\');
     let tagged: Tagged<'_> = value
         .filter(may_have)
         .and_then(|text| serde_json::from_str(text).ok())
         .unwrap_or_default();
+    let projects = tagged.projects.into_iter().flatten().chain(tagged.project);
+    let projects = projects.map(|name| Tag(format!("{PROJECT_PREFIX}{name}").into()));
     let tags = tagged.tags.into_iter().flatten();
     tags.filter(|tag| (1..=KEY_LEN_MAX).contains(&tag.0.len()))
+        .chain(projects)
         .collect()
+}
+
+/// The tags and projects of a flag or an application. An application selects the flags that share one with it.
+pub fn selectors(value: Option<&str>) -> BTreeSet<String> {
+    let all = tags(value).into_iter();
+    all.map(|tag| tag.0.into_owned()).collect()
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::derived::tags;
+use super::derived::selectors;
 use super::{Machine, Object, Since};
 use crate::model::command::{ClusterId, CompiledChange, Expected, Kind, ObjectId, Origin, Write};
 use crate::storage::codec;
@@ -51,7 +51,7 @@ pub struct Excerpt {
     /// The environments of which `states` has every state.
     whole: Vec<EnvironmentKey>,
     states: Vec<CompiledChange>,
-    /// The tags and the visibility of the flags in `states`.
+    /// The tags, visibility and metadata of the flags in `states`.
     flags: BTreeMap<String, Arc<str>>,
 }
 
@@ -184,12 +184,19 @@ impl Machine {
         let objects: Option<Vec<_>> = base
             .is_none_or(|base| base.objects != result.objects)
             .then(|| objects.collect());
+        // The relay may have its flags from the previous release, which did not send their projects.
+        let resends_flags = objects.is_some() && self.selects_by_project();
         let (mut whole, mut states, mut flags) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (environment, here) in self
             .environments
             .iter()
             .filter(|(key, _)| relay.is_none_or(|relay| relay.covers(key.as_str())))
         {
+            if resends_flags {
+                for key in here.states.keys() {
+                    flags.extend(self.relayed_flag(key));
+                }
+            }
             let keys: Vec<StateKey> =
                 match base.map_or(Since::Full, |base| self.since(environment, base.version)) {
                     Since::Nothing | Since::Ahead => continue,
@@ -206,16 +213,8 @@ impl Machine {
                 };
             for key in keys {
                 let state = here.state(&key);
-                let flag = ObjectId::flag(key.key());
-                if let Some(object) = self
-                    .object(&flag)
-                    .filter(|_| state.is_some() && key.kind() == StateKind::Flag)
-                {
-                    let tags =
-                        Vec::from_iter(tags(Some(&object.value)).into_iter().map(|tag| tag.0));
-                    let value =
-                        json!({"tags": tags, "server_only": self.is_server_only(key.key())});
-                    flags.insert(key.key().to_owned(), value.to_string().into());
+                if state.is_some() {
+                    flags.extend(self.relayed_flag(&key));
                 }
                 states.push(CompiledChange {
                     environment: environment.clone(),
@@ -234,6 +233,28 @@ impl Machine {
             states,
             flags,
         }
+    }
+
+    fn selects_by_project(&self) -> bool {
+        let mut applications = self.objects(Kind::Application, None, None);
+        applications.any(|(_, object)| object.value.contains("projects"))
+    }
+
+    /// The key of a flag, and what a relay needs of its definition. `None` for a segment.
+    fn relayed_flag(&self, key: &StateKey) -> Option<(String, Arc<str>)> {
+        if key.kind() != StateKind::Flag {
+            return None;
+        }
+        let flag = key.key();
+        let object = self.object(&ObjectId::flag(flag))?;
+        let mut value = json!({
+            "tags": selectors(Some(&object.value)),
+            "server_only": self.is_server_only(flag),
+        });
+        if let Some(metadata) = self.metadata(flag) {
+            value["metadata"] = json!(metadata);
+        }
+        Some((flag.to_owned(), value.to_string().into()))
     }
 
     /// The machine of a relay after an excerpt; `None` if the result is not what the excerpt says.
@@ -342,13 +363,13 @@ impl Machine {
 
 /// A token or an application without its description.
 fn reduced(id: &ObjectId, value: &Arc<str>) -> Arc<str> {
-    let kept: &[&str] = match id.kind() {
-        Kind::Token => &TOKEN_FIELDS,
-        Kind::Application => &["tags"],
+    match id.kind() {
+        Kind::Token => {}
+        Kind::Application => return json!({"tags": selectors(Some(value))}).to_string().into(),
         _ => return value.clone(),
-    };
+    }
     // It was validated as an object. An empty one allows nothing.
     let mut fields: Map<String, Value> = serde_json::from_str(value).unwrap_or_default();
-    fields.retain(|name, _| kept.contains(&name.as_str()));
+    fields.retain(|name, _| TOKEN_FIELDS.contains(&name.as_str()));
     Value::Object(fields).to_string().into()
 }

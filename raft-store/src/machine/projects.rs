@@ -1,7 +1,9 @@
-//! Which project an object belongs to, and who created each flag.
+//! Which project an object belongs to, which flags depend on it, and who created each flag.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use serde::{Deserialize, Serialize};
 
 use super::Machine;
@@ -31,6 +33,49 @@ impl Machine {
             }
             _ => None,
         }
+    }
+
+    /// The policies in an environment that depend on a flag, a policy or a segment, directly or not. Those that do so only
+    /// after a pending change have its key.
+    pub fn dependents_of(
+        &self,
+        environment: &EnvironmentKey,
+        object: &ObjectId,
+    ) -> BTreeMap<ObjectId, Option<Arc<str>>> {
+        let of_state = |state: &StateKey| match state.kind() {
+            StateKind::Flag => ObjectId::policy(environment.clone(), state.shared()),
+            _ => ObjectId::segment(environment.clone(), state.shared()),
+        };
+        let used = match object.kind() {
+            Kind::Flag => ObjectId::policy(environment.clone(), object.key_arc()),
+            Kind::Policy | Kind::Segment => object.clone(),
+            Kind::Overlay | Kind::PartialKillSwitch => object.sibling(Kind::Policy),
+            _ => return BTreeMap::new(),
+        };
+        let mut users = BTreeMap::new();
+        // Stored dependencies go to the front, so that all of them are found before any that is only pending.
+        let mut unvisited = VecDeque::from([(used, None)]);
+        while let Some((used, pending)) = unvisited.pop_front() {
+            if users.contains_key(&used) {
+                continue;
+            }
+            let kind = match used.kind() {
+                Kind::Policy => StateKind::Flag,
+                _ => StateKind::Segment,
+            };
+            if let Ok(state) = StateKey::new(kind, used.key()) {
+                for user in self.users_of(environment, &state) {
+                    unvisited.push_front((of_state(user), pending.clone()));
+                }
+            }
+            let future = self.future_users_of(&used);
+            unvisited.extend(future.map(|(user, key)| (user.clone(), Some(key.clone()))));
+            users.insert(used, pending);
+        }
+        let is_start =
+            |user: &ObjectId| object.kind() != Kind::Segment && user.key() == object.key();
+        users.retain(|user, _| user.kind() == Kind::Policy && !is_start(user));
+        users
     }
 
     /// The creation of a flag. It is unknown if the release that created the flag did not record it.

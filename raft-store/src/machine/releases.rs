@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet};
 use pennon_evaluator::{EnvironmentKey, Limits, Setting};
 use serde_json::Value;
 
-use super::Machine;
+use super::{Gate, Machine};
 use crate::model::command::{Kind, ObjectId};
 use crate::model::values::{
     AlertRecord, EventRetention, KillSwitch, Obstacle, PauseRecord, PendingChange, PendingState,
@@ -18,7 +18,7 @@ type Users = OrdMap<ObjectId, OrdSet<(ObjectId, Arc<str>)>>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Releases {
     /// The environments that require approval.
-    gated: OrdSet<Arc<str>>,
+    pub(super) gates: OrdMap<Arc<str>, Gate>,
     previews: OrdSet<Arc<str>>,
     /// The pending changes that are open or await a receipt.
     unfinished: OrdMap<Arc<str>, Arc<PendingChange>>,
@@ -39,15 +39,14 @@ impl Releases {
         let settings: Value = now
             .and_then(|text| serde_json::from_str(text).ok())
             .unwrap_or_default();
-        for (name, keys) in [
-            ("require_approval", &mut self.gated),
-            ("preview", &mut self.previews),
-        ] {
-            match settings[name] == true {
-                true => keys.insert(id.key_arc()),
-                false => keys.remove(id.key()),
-            };
-        }
+        match Gate::of(&settings) {
+            Some(gate) => self.gates.insert(id.key_arc(), gate),
+            None => self.gates.remove(id.key()),
+        };
+        match settings["preview"] == true {
+            true => self.previews.insert(id.key_arc()),
+            false => self.previews.remove(id.key()),
+        };
     }
 
     pub(super) fn note_pending(&mut self, id: &ObjectId, before: Option<&str>, now: Option<&str>) {
@@ -137,9 +136,9 @@ fn dependencies(change: &PendingChange) -> impl Iterator<Item = (ObjectId, Objec
 }
 
 impl Machine {
-    /// Whether changes in an environment need an approval.
-    pub fn requires_approval(&self, environment: &str) -> bool {
-        self.releases.gated.contains(environment)
+    /// What needs an approval in an environment, if anything does. [`Gates`](super::Gates) applies it to a write.
+    pub fn gate(&self, environment: &str) -> Option<&Gate> {
+        self.releases.gates.get(environment)
     }
 
     /// The record of a disabled policy. It is `None` for one that was turned off without a record, as a file does.
@@ -223,13 +222,13 @@ impl Machine {
     }
 
     pub(crate) fn has_approvals(&self) -> bool {
-        !self.releases.gated.is_empty()
+        !self.releases.gates.is_empty()
     }
 
     /// Whether an environment is a short-lived copy, which has no say in the definitions of flags.
     pub fn is_preview(&self, environment: &str) -> bool {
         // Otherwise this setting would be a way round the approval.
-        self.releases.previews.contains(environment) && !self.requires_approval(environment)
+        self.releases.previews.contains(environment) && self.gate(environment).is_none()
     }
 
     /// The environments in which a write of this object can change what is served. For a flag, previews do not count.
@@ -258,16 +257,6 @@ impl Machine {
         let (old, new) = (self.limits(), value.map_or(Limits::DEFAULT, Limits::stored));
         let is_lower = refuses_more_subjects(old, &new);
         self.environments().filter(|_| is_lower).cloned().collect()
-    }
-
-    /// Where the approver of a change needs the role: in its environments that require approval, or else in all of them.
-    pub fn approver_environments(&self, change: &PendingChange) -> Vec<String> {
-        let mut gated = change.environments.clone();
-        gated.retain(|name| self.requires_approval(name));
-        match gated.is_empty() {
-            true => change.environments.clone(),
-            false => gated,
-        }
     }
 
     /// The authors and approvers of unfinished changes. A token of each stays, so that an admin can still revoke them.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use pennon_evaluator::wire::Visibility;
-use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, TokenKind};
+use pennon_evaluator::{EnvironmentKey, Metadata, StateKey, StateKind, TokenKind};
 
 use super::Machine;
 use crate::model::command::Kind;
@@ -29,6 +29,12 @@ impl Machine {
             .filter(is_sent)
             .map(|key| key.key().to_owned())
             .collect();
+        for (flag, metadata) in &self.metadata {
+            if StateKey::new(StateKind::Flag, flag).is_ok_and(|key| is_sent(&key)) {
+                let entries = Metadata::clone(metadata);
+                visibility.metadata.insert(flag.to_string(), entries);
+            }
+        }
         for application in self.browser_applications(environment) {
             let flags = self.tagged_sets(application).into_iter().flatten();
             let flags = flags
@@ -41,7 +47,7 @@ impl Machine {
         visibility
     }
 
-    /// Whether no application and no flag's tags or visibility differ. It can be false although none does.
+    /// Whether no application and no flag's tags, visibility or metadata differ. It can be false although none does.
     pub fn has_same_visibility(&self, other: &Self) -> bool {
         let [ours, theirs] = [self, other].map(|view| {
             let applications = view.objects(Kind::Application, None, None);
@@ -49,6 +55,7 @@ impl Machine {
         });
         self.server_only.ptr_eq(&other.server_only)
             && self.tagged.ptr_eq(&other.tagged)
+            && self.metadata.ptr_eq(&other.metadata)
             && ours.eq(theirs)
     }
 

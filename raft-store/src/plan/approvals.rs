@@ -4,7 +4,7 @@ use pennon_evaluator::document::{self, Flag, IMPORTED};
 use serde_json::Value;
 
 use super::{Decided, Refused};
-use crate::machine::Machine;
+use crate::machine::{Gate, Gates, Machine};
 use crate::model::command::{Kind, ObjectId, Refusal};
 
 /// Where a change set may pass the gate.
@@ -22,6 +22,11 @@ pub(super) fn check(
     let (true, Approved::In(approved)) = (before.has_approvals(), approved) else {
         return Ok(());
     };
+    let puts = decided.writes.iter();
+    let gates = Gates::new(
+        before,
+        puts.filter_map(|write| Some((&write.object, write.value.as_deref()?))),
+    );
     for write in &decided.writes {
         let (object, value) = (&write.object, write.value.as_deref());
         let is_disabled = || {
@@ -32,27 +37,26 @@ pub(super) fn check(
                 && value.and_then(document::is_enabled) == Some(false)
                 && is_kill_switch(before, object)
         };
-        if let Some(environment) = gated(before, object, value)
+        if let Some(environment) = gates
+            .environments(object, value)
             .into_iter()
             .find(|name| !approved.contains(name))
             && !is_disabled()
             && !is_harmless(before, object, value)
         {
             let about = ObjectId::environment_object(environment.as_str());
-            let why = format!("{environment} requires approval to change the {object}");
+            let mut why = format!("{environment} requires approval to change the {object}");
+            if before.gate(&environment) != Some(&Gate::Whole) {
+                let projects = gates.projects(&environment, object, value);
+                let names = Vec::from_iter(projects.into_iter().flatten());
+                if !names.is_empty() {
+                    why += &format!(", which affects project {}", names.join(" and "));
+                }
+            }
             return Err(Refusal::ApprovalRequired(about, why).into());
         }
     }
     Ok(())
-}
-
-/// The environments that require approval for a write of this object.
-pub(super) fn gated(machine: &Machine, object: &ObjectId, value: Option<&str>) -> Vec<String> {
-    let served = machine.reached_by(object, value).into_iter();
-    served
-        .filter(|environment| machine.requires_approval(environment.as_str()))
-        .map(|environment| environment.to_string())
-        .collect()
 }
 
 /// Whether disabling this policy only takes something away. A missing one would begin to serve the off variant, which

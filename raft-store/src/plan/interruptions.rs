@@ -16,6 +16,7 @@ use super::approvals::parsed;
 use super::forecast::{Changes, Forecast, is_earlier};
 use super::pending::Transition;
 use super::{Authority, Decided, DraftBatch, RuleShare, roles, scheduled_removals};
+use crate::machine::Gate;
 use crate::machine::project_in;
 use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
 use crate::model::level::Planted;
@@ -64,7 +65,7 @@ pub(super) fn update(
             (Kind::Overlay, None) if own.is_none() && decided.index.contains_key(object) => {
                 others.cancel_rollout(&object.sibling(Kind::Policy))
             }
-            (Kind::Environment, _) if parsed(*value)["require_approval"] == true => {
+            (Kind::Environment, _) if Gate::of(&parsed(*value)).is_some() => {
                 others.void_uncovered(object.key())
             }
             _ => {}

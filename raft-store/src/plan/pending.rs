@@ -22,7 +22,7 @@ pub(super) use self::steps::why_inapplicable;
 use super::approvals::{self, Approved};
 use super::forecast::is_bound_by_approval;
 use super::{Authority, Decided, DraftBatch, Refused, expected_effects, roles};
-use crate::machine::Machine;
+use crate::machine::{Gates, Machine};
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
 use crate::model::request::{Operation, Request, RequestedWrite};
@@ -242,6 +242,7 @@ impl Transition<'_> {
     /// Adds the environments that require approval by now. An approval that did not cover them is void.
     fn note_gates(&mut self) {
         let machine = &self.draft.machine;
+        let gates = Gates::of_pending(machine, &self.change);
         let gated = self.change.writes.iter().filter_map(|write| {
             let object = write.object()?;
             let value = (write.op == PendingOp::Put).then(|| write.value.to_string());
@@ -251,7 +252,7 @@ impl Transition<'_> {
                 false if self.change.shortcut.is_some() => false,
                 false => approvals::is_harmless(machine, &object, value.as_deref()),
             };
-            (!is_harmless).then(|| approvals::gated(machine, &object, value.as_deref()))
+            (!is_harmless).then(|| gates.environments(&object, value.as_deref()))
         });
         for environment in BTreeSet::from_iter(gated.flatten()) {
             self.change.needs_approval = true;

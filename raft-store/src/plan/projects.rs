@@ -101,7 +101,8 @@ pub(super) fn check_author(
     writes.iter().try_for_each(|write| rights.check_edit(write))
 }
 
-/// Checks that a token may approve a pending change: for each of its projects, in each of these environments.
+/// Checks that a token may approve a pending change in each of these environments: for the guarded projects that it
+/// affects there or, if there are none, for its own.
 pub(super) fn check_approver(
     machine: &Machine,
     token: &Token,
@@ -114,13 +115,32 @@ pub(super) fn check_approver(
     if environments.is_empty() {
         environments.push(None);
     }
-    for write in &writes {
-        let projects = rights.projects(&write.object);
-        for environment in &environments {
-            rights.require(TokenRole::Approver, &write.object, &projects, *environment)?;
+    for environment in environments {
+        let guarded = environment.map(|name| machine.guarded_projects(change, name));
+        if let Some(guarded) = guarded.filter(|projects| !projects.is_empty()) {
+            for (project, object) in guarded {
+                let projects = BTreeSet::from([project]);
+                rights.require(TokenRole::Approver, &object, &projects, environment)?;
+            }
+            continue;
+        }
+        for write in &writes {
+            let projects = rights.projects(&write.object);
+            rights.require(TokenRole::Approver, &write.object, &projects, environment)?;
         }
     }
     Ok(())
+}
+
+/// A role that a token lacks to approve a pending change, in words.
+pub fn missing_approver_role(
+    machine: &Machine,
+    token: &Token,
+    change: &PendingChange,
+) -> Option<String> {
+    let environments = machine.approver_environments(change);
+    let missing = check_approver(machine, token, change, &environments).err()?;
+    Some(missing.role_words())
 }
 
 /// The writes of a pending change, as far as they decide which projects it touches.

@@ -4,12 +4,13 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::{
-    BREAKDOWNS_MAX, Bucketing, Clause, Flag, FlagType, IMPORTED, Policy, Prerequisite, Rollout,
-    Rule, Segment, SegmentRule, Serve, Share,
+    BREAKDOWNS_MAX, Bucketing, Clause, Flag, FlagType, IMPORTED, NEVER, Policy, Prerequisite,
+    Rollout, Rule, Segment, SegmentRule, Serve, Share,
 };
 use crate::model::config::{OnStale, check_name, check_same_key};
 use crate::model::fault::{self, At, Faults, Fields};
 use crate::model::ids::KeyError;
+use crate::model::metadata;
 use crate::model::policy::{
     Experiment, LAYER_SLOTS, Layer, Op, SUBJECT_KEY, Target, WEIGHT_SUM_MAX, Weight,
 };
@@ -19,7 +20,7 @@ use crate::operators::scheme::Scheme;
 
 const BUCKET_BY_MAX: usize = 8;
 const OWNER_LEN_MAX: usize = 255;
-const FLAG_FIELDS: [&str; 16] = [
+const FLAG_FIELDS: [&str; 17] = [
     "key",
     "type",
     "variants",
@@ -35,6 +36,7 @@ const FLAG_FIELDS: [&str; 16] = [
     "owner",
     "remove_by",
     "schema",
+    "metadata",
     IMPORTED,
 ];
 const CLAUSE_FIELDS: [&str; 9] = [
@@ -76,6 +78,7 @@ pub(in crate::model) fn read_flag(
         owner: read_label(&fields, "owner", owner_error, faults),
         remove_by: read_label(&fields, "remove_by", date_error, faults),
         schema: fields.optional("schema").cloned(),
+        metadata: metadata::read(&fields, faults),
         value_type: value_type?,
         variants: variants?,
         off_variant: off_variant?,
@@ -459,8 +462,8 @@ fn owner_error(owner: &str) -> Option<String> {
 }
 
 fn date_error(date: &str) -> Option<String> {
-    let is_valid = date.len() == 10 && Instant::parse(&format!("{date}T00:00:00Z")).is_some();
-    (!is_valid).then(|| "must be a date such as 2027-03-31".into())
+    let is_date = date.len() == 10 && Instant::parse(&format!("{date}T00:00:00Z")).is_some();
+    (!is_date && date != NEVER).then(|| "must be a date such as 2027-03-31, or never".into())
 }
 
 fn read_variants(fields: &Fields<'_>, faults: &mut Faults) -> Option<Map<String, Value>> {

@@ -11,7 +11,7 @@ use pennon_editing::present::named;
 use pennon_editing::stored::segments_named;
 use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, DEPTH_MAX, Version};
+use pennon_evaluator::{Code, DEPTH_MAX, LimitedRole, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
@@ -45,6 +45,11 @@ pub struct Write<'a> {
 }
 
 impl Write<'_> {
+    /// About the bytes that it has in a request.
+    fn size(&self) -> usize {
+        self.after.as_deref().map_or(0, str::len) + self.object.key().len() + 100
+    }
+
     /// At least the number of values and names that it has in a request.
     fn values(&self) -> usize {
         const OWN_FIELDS: usize = 14;
@@ -76,10 +81,7 @@ pub struct ChangeSets<'a> {
 
 impl<'a> ChangeSets<'a> {
     pub fn new(writes: Vec<Write<'a>>) -> Self {
-        let size = |write: &Write<'_>| {
-            write.after.as_deref().map_or(0, str::len) + write.object.key().len() + 100
-        };
-        let sizes = Vec::from_iter(writes.iter().map(size));
+        let sizes = Vec::from_iter(writes.iter().map(Write::size));
         if writes.len() <= WRITES_MAX && sizes.iter().sum::<usize>() <= SINGLE_BYTES_MAX {
             let sets = vec![(0..writes.len()).collect()];
             return Self::of(writes, sets);
@@ -158,6 +160,17 @@ impl<'a> ChangeSets<'a> {
 
     pub fn is_atomic(&self) -> bool {
         self.sets.len() == 1
+    }
+
+    /// Why they do not fit into one change set, with the numbers.
+    pub(crate) fn excess(&self) -> String {
+        let bytes: usize = self.writes.iter().map(Write::size).sum();
+        format!(
+            "this has {} writes and {} MiB, but a change set holds at most {WRITES_MAX} and {} MiB",
+            self.writes.len(),
+            bytes.div_ceil(1 << 20),
+            SINGLE_BYTES_MAX >> 20
+        )
     }
 
     /// Says so if there are several. Call it before asking for confirmation.
@@ -265,6 +278,11 @@ impl<'a> ChangeSets<'a> {
             let text = "no live review: the writes need several change sets; split them";
             return Err(Failure::new(Exit::CheckFailed, text));
         };
+        if why.is_dry_run() && is_gate(&limited_roles(context).await) {
+            let review = ops::ReviewChanges::new(&self.body(set)).live(true);
+            let live = context.question(review).await?.into_inner().live;
+            return live.ok_or_else(|| Failure::other("the node returned no live review"));
+        }
         count_reads(context, why, self.request(&self.body(set)), preview).await
     }
 
@@ -278,10 +296,16 @@ impl<'a> ChangeSets<'a> {
             return Ok(Preview::default());
         }
         self.check_deferrable(why)?;
-        self.check_roles(context).await?;
+        let roles = limited_roles(context).await;
+        // A gate reviews what others will write.
+        let is_for_others = why.is_dry_run() && is_gate(&roles);
+        if roles.is_some() && !is_for_others {
+            self.check_roles(context).await?;
+        }
         let mut preview = self.preview(context, why.is_dry_run()).await?;
         let warnings = &mut preview.warnings;
         let is_allowed = !warnings.iter().any(|one| one.is(Code::Forbidden));
+        warnings.retain(|one| !(is_for_others && one.is(Code::Forbidden)));
         // This route reviews the writes as if they were made now.
         if why.is_deferred() {
             warnings.retain(|one| !one.is(Code::PendingChange));
@@ -293,12 +317,9 @@ impl<'a> ChangeSets<'a> {
     }
 
     async fn check_roles(&self, context: &CliContext) -> Result<(), Failure> {
-        let session = context.call(ops::GetSession::new()).await;
-        if session.is_ok_and(|one| one.limited_roles.is_some()) {
-            for set in &self.sets {
-                let check = ops::CheckChanges::new(&self.body(set));
-                context.question(check).await?;
-            }
+        for set in &self.sets {
+            let check = ops::CheckChanges::new(&self.body(set));
+            context.question(check).await?;
         }
         Ok(())
     }
@@ -334,7 +355,10 @@ impl<'a> ChangeSets<'a> {
 
     fn check_deferrable(&self, why: &WriteArgs) -> Result<(), Failure> {
         if why.is_deferred() && !self.is_atomic() {
-            let text = "only one change set can be scheduled or approved; split the change";
+            let text = format!(
+                "{}, and only one can be scheduled or approved; split the change",
+                self.excess()
+            );
             return Err(Failure::usage(text));
         }
         Ok(())
@@ -383,6 +407,20 @@ impl<'a> ChangeSets<'a> {
         });
         changes.collect()
     }
+}
+
+/// Those of the caller in all environments. If the session cannot be read, the next request says why.
+async fn limited_roles(context: &CliContext) -> Option<Vec<String>> {
+    let session = context.call(ops::GetSession::new()).await.ok()?;
+    let by_environment = session.into_inner().limited_roles?;
+    Some(by_environment.into_values().flatten().collect())
+}
+
+fn is_gate(roles: &Option<Vec<String>>) -> bool {
+    roles
+        .iter()
+        .flatten()
+        .any(|role| role.parse() == Ok(LimitedRole::Gate))
 }
 
 /// Turns a pointer into one change set into a pointer into all writes.

@@ -13,6 +13,7 @@ use pennon_editing::present::{diff, words};
 pub(crate) use pennon_editing::time::moment;
 use pennon_evaluator::Setting;
 use pennon_raft_store::command::Kind;
+use pennon_raft_store::machine::Gate;
 use pennon_raft_store::values::{
     AlertRecord, ExperimentConfig, KillSwitch, PartialKillSwitches, Ramp,
 };
@@ -149,10 +150,17 @@ pub(crate) async fn run(
                 Decoded(|value| Ok(text(decode::<Environment>(value)?.name))),
             ),
             ("PROTECTED", Decoded(protected)),
+            ("APPROVAL", Decoded(approval)),
             VERSION,
             UPDATED,
         ],
-        Kind::Application => &[("TAGS", Decoded(tags)), VERSION, UPDATED, DESCRIPTION],
+        Kind::Application => &[
+            ("TAGS", Decoded(tags)),
+            ("PROJECTS", Decoded(projects)),
+            VERSION,
+            UPDATED,
+            DESCRIPTION,
+        ],
         // Without the secret.
         Kind::Webhook => &[("URL", Stored(|item| label(item, "url"))), UPDATED],
         Kind::Experiment => &[
@@ -371,6 +379,19 @@ fn stored_value(item: &Object) -> Cell {
 
 fn tags(value: &Value) -> Result<Cell, Failure> {
     Ok(brief(&decode::<Application>(value)?.tags.join(", ")))
+}
+
+fn projects(value: &Value) -> Result<Cell, Failure> {
+    let names = decode::<Application>(value)?.projects.unwrap_or_default();
+    Ok(brief(&names.join(", ")))
+}
+
+fn approval(value: &Value) -> Result<Cell, Failure> {
+    Ok(match Gate::of(value) {
+        None => Cell::painted("no", Paint::Dim),
+        Some(Gate::Whole) => Cell::painted("yes", Paint::Warn),
+        Some(Gate::Projects(names)) => brief(&Vec::from_iter(names).join(", ")),
+    })
 }
 
 fn metrics(value: &Value) -> Result<Cell, Failure> {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_client::api::{FlagConfig, Object, ops};
-use pennon_editing::present::words::label;
 use pennon_evaluator::document::Flag;
+use pennon_evaluator::metadata_error;
 use pennon_raft_store::command::Kind;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::lists::Cells::Described;
 use super::lists::{
@@ -28,9 +28,12 @@ pub(crate) struct LabelArgs {
     /// Person or team to ask about the flag; '' for none
     #[arg(long, value_name = "TEXT")]
     owner: Option<String>,
-    /// Date after which the flag is overdue, as YYYY-MM-DD or relative, such as +90d; '' for none
+    /// Date after which the flag is overdue, as YYYY-MM-DD or relative, such as +90d; never for a permanent flag; '' for none
     #[arg(long, value_name = "DATE", value_parser = date)]
     remove_by: Option<String>,
+    /// Metadata for evaluation details. A number, true and false keep their type unless quoted; NAME= removes; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = metadata_entry)]
+    metadata: Vec<(String, Value)>,
 }
 
 /// The node checks a date that is not relative.
@@ -38,6 +41,24 @@ fn date(text: &str) -> Result<String, std::convert::Infallible> {
     let relative = pennon_editing::duration::parse(text.trim_start_matches('+')).ok();
     let time = relative.and_then(|amount| jiff::Timestamp::now().checked_add(amount).ok());
     Ok(time.map_or(text.into(), |time| time.strftime("%Y-%m-%d").to_string()))
+}
+
+/// A null value removes the entry.
+fn metadata_entry(pair: &str) -> Result<(String, Value), String> {
+    let (name, text) = pair.split_once('=').ok_or("expected NAME=VALUE")?;
+    if text.is_empty() {
+        return Ok((name.into(), Value::Null));
+    }
+    let value = match serde_json::from_str(text) {
+        Ok(value @ (Value::Bool(_) | Value::String(_))) => value,
+        // As a number, a version such as 1.10 would lose its last digit.
+        Ok(Value::Number(number)) if number.to_string() == text => number.into(),
+        _ => text.into(),
+    };
+    match metadata_error(name, &value) {
+        Some(error) => Err(error),
+        None => Ok((name.into(), value)),
+    }
 }
 
 impl LabelArgs {
@@ -50,6 +71,12 @@ impl LabelArgs {
             if let Some(text) = given {
                 *field = Some(text.clone()).filter(|text| !text.is_empty());
             }
+        }
+        for (name, value) in &self.metadata {
+            match value {
+                Value::Null => flag.metadata.shift_remove(name),
+                value => flag.metadata.insert(name.clone(), value.clone()),
+            };
         }
     }
 }
@@ -240,7 +267,7 @@ fn known(text: Option<String>) -> Cell {
 pub struct CleanupCommand {
     #[command(flatten)]
     filter: FilterArgs,
-    /// How long a flag must have been unused or fully rolled out
+    /// How long a flag must have been unused, fully rolled out or off
     #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse, default_value = "30d")]
     period: Duration,
 }
@@ -252,25 +279,12 @@ impl CleanupCommand {
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
         let found = context.call(list).await?;
-        let flags = describe::definitions(context).await;
         let rows = found.items.iter().cloned().map(|one| {
-            let services = one.services.as_deref();
-            let of_services =
-                services.map_or(String::new(), |all| format!(" of {}", some_of(all, 5)));
-            let next = match (one.can_archive, one.usage.as_str(), one.variant) {
-                (true, ..) => format!("pennon flag archive {}", one.key),
-                _ if let Some(users) = &one.needed_by => {
-                    format!("still needed by {}", some_of(users, 5))
-                }
-                (_, "unused", _) => {
-                    "end the flags, experiments and pending changes that need it".into()
-                }
-                (_, _, Some(variant)) => format!(
-                    "keep variant {} in the code{of_services}",
-                    label(flags.get(&one.key), &variant)
-                ),
-                _ if !of_services.is_empty() => format!("remove it from the code{of_services}"),
-                _ => "ask its owner".into(),
+            let next = match &one.needed_by {
+                _ if one.can_archive => format!("pennon flag archive {}", one.key),
+                Some(users) => format!("still needed by {}", some_of(users, 5)),
+                None if one.advice.is_empty() => "ask its owner".into(),
+                None => one.advice.join("; "),
             };
             vec![
                 one.key.into(),

@@ -65,6 +65,10 @@ pub struct ExportCommand {
     #[arg(long, value_parser = directory_name)]
     name: Option<String>,
 
+    /// Only the flags, policies and segments of these projects. The directory remembers them; '' for everything
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    project: Option<Vec<String>>,
+
     /// Overwrite local files, discarding edits that have not been applied
     #[arg(long)]
     force: bool,
@@ -91,8 +95,8 @@ Examples:
 Up to 10,000 changes or 15 MiB are applied atomically; more need several change sets, which the
 preview says. Overwriting a manual change made since the export is a conflict (exit code 4) unless
 you pass --keep or --force. Changes made by an earlier apply never conflict, so apply revisions in order.
-Only disables go ahead of a gate, an approval or a conflict, unless the run also
-gives users another flag. --prune exits with 4 for an empty folder, unless pennon.json claims it:
+Only disables go ahead of a gate, an approval or a conflict, unless they came with
+an edit that gives users another flag. --prune exits with 4 for an empty folder, unless pennon.json claims it:
 {\"owns\": [\"flags\", \"environments/*/policies\"]}.
 For a pipeline, prefer pennon sync.")]
 pub struct ApplyCommand {
@@ -164,6 +168,7 @@ pub async fn export(command: ExportCommand, context: CliContext) -> Result<(), F
         &context,
         &command.directory.path,
         command.name,
+        command.project,
         command.force,
     )
     .await

@@ -61,7 +61,7 @@ pub struct CreateCommand {
     env: Vec<String>,
 
     /// Role of a writer token in its environments [default: editor]
-    #[arg(long, value_parser = ["viewer", "editor", "approver", "admin", "on-call"])]
+    #[arg(long, value_parser = ["viewer", "editor", "approver", "admin", "on-call", "gate"])]
     role: Option<String>,
 
     /// Limit the editor or approver role to these projects
@@ -248,7 +248,7 @@ fn option_of(pointer: &str) -> Option<String> {
 /// The field of a token that holds its roles, and its value.
 fn roles(role: Option<&str>, projects: &[String]) -> Result<(&'static str, Value), Failure> {
     let limited = match (role, projects) {
-        (Some("on-call"), []) => vec!["on-call".to_owned()],
+        (Some(role @ ("on-call" | "gate")), []) => vec![role.to_owned()],
         (_, []) => return Ok(("roles", json!(role.map(|role| json!({"*": role}))))),
         (None | Some("editor" | "approver"), _) => {
             let role = role.unwrap_or("editor");

@@ -147,6 +147,22 @@ impl WriteArgs {
         }
     }
 
+    /// The same, without a request for an approval.
+    pub(crate) fn unrequested(&self) -> Self {
+        Self {
+            request_approval: false,
+            ..self.clone()
+        }
+    }
+
+    /// The same, for the rest of a write that the user has agreed to.
+    pub(crate) fn agreed(&self) -> Self {
+        Self {
+            yes: true,
+            ..self.clone()
+        }
+    }
+
     /// The same, with a reason that begins with a text.
     pub(crate) fn beginning(&self, text: &str) -> Self {
         let mut why = self.clone();

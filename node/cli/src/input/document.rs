@@ -44,10 +44,13 @@ fn read_bytes(from: impl Read) -> std::io::Result<Vec<u8>> {
     }
 }
 
+/// The field with which an editor finds the schema of a file.
+pub(crate) const SCHEMA: &str = "$schema";
+
 /// Whether a file name says YAML.
 pub(crate) fn is_yaml(path: &Path) -> bool {
     path.extension()
-        .is_some_and(|end| end == "yaml" || end == "yml")
+        .is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"))
 }
 
 pub(crate) fn is_json(name: &str, text: &str) -> bool {
@@ -114,6 +117,7 @@ pub(crate) fn without_envelope(mut document: Value) -> Result<Value, Failure> {
     }
     if let Some(fields) = document.as_object_mut() {
         fields.shift_remove(EXPORTED_VERSION);
+        fields.shift_remove(SCHEMA);
     }
     Ok(document)
 }

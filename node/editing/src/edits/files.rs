@@ -5,6 +5,7 @@
 //! edit. A part in which only the cluster differs is drift.
 
 mod base;
+mod first_rule;
 mod past;
 mod records;
 pub mod sync;
@@ -169,7 +170,7 @@ impl Past {
                 (None, None) => !self.is_whole,
             };
             let is_new = current.is_null() && base.is_absent() && !is_exported;
-            if is_manual && !is_new && file != current {
+            if is_manual && !is_new && !self.has_moved_here(current) && file != current {
                 let cause = self
                     .changes
                     .first()
@@ -187,6 +188,14 @@ impl Past {
         for name in differing(file, current) {
             let result = base.field(name).and_then(|base| match name {
                 visibility::FIELD => Some(self.merge_visibility(base, file, current)),
+                "rules" if object.kind() == Kind::Policy => first_rule::merge(
+                    base,
+                    &file[name],
+                    &current[name],
+                    current["off_variant"]
+                        .as_str()
+                        .or(self.off_variant.as_deref()),
+                ),
                 _ => merge_field(name, base, &file[name], &current[name]),
             });
             let is_conflict = result.is_none();
@@ -225,6 +234,17 @@ impl Past {
             }
         }
         merged
+    }
+
+    /// Whether another directory has deleted the object, while this one had no file for it. The file has moved, and
+    /// that directory's job came first.
+    fn has_moved_here(&self, current: &Value) -> bool {
+        let had_no_file = self.applier.said.as_ref().is_none_or(Value::is_null);
+        let is_pruned = self
+            .changes
+            .first()
+            .is_some_and(|last| last.origin.directory.is_some());
+        current.is_null() && self.applier.directory.is_some() && had_no_file && is_pruned
     }
 
     /// A file that begins to set the field is obeyed, unless it would show a flag that was hidden by hand meanwhile.

@@ -6,7 +6,7 @@ use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, StateKey, StateKind, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::Machine;
+use pennon_raft_store::machine::{Gate, Machine};
 use pennon_raft_store::plan::{DraftBatch, Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingChange, PendingState, Ramp, StoredValue};
 use serde_json::Value;
@@ -279,13 +279,12 @@ pub(crate) fn foreseen(
             found.extend(inherited(before, caller, object, text, own));
         }
         match (object.kind(), operation) {
-            (Kind::Environment, Operation::Put(text))
-                if !before.requires_approval(object.key()) =>
-            {
-                let is_gated = serde_json::from_str::<Value>(text)
-                    .is_ok_and(|value| value["require_approval"] == true);
+            (Kind::Environment, Operation::Put(text)) => {
+                let settings = serde_json::from_str::<Value>(text).unwrap_or_default();
+                let gate = Gate::of(&settings).filter(|new| before.gate(object.key()) != Some(new));
                 let stalled = before.unfinished().filter(|(key, change)| {
-                    is_gated
+                    gate.as_ref()
+                        .is_some_and(|gate| before.would_guard(gate, object.key(), change))
                         && change.state.is_open()
                         && !change.needs_approval
                         && !change.only_disables()

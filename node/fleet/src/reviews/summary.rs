@@ -11,7 +11,7 @@ use pennon_raft_store::machine::Machine;
 
 use crate::protocol::reviews::{ObservedReads, ReviewCounts};
 use crate::roster::{Census, Client, ClientState};
-use crate::usage::Gathered;
+use crate::usage::{BulkRead, Gathered};
 
 /// The most moves, attributes or kinds of clients in one sentence.
 const NAMED_MAX: usize = 3;
@@ -32,6 +32,7 @@ pub(super) struct Evidence<'a> {
     coverage: BTreeMap<String, Coverage>,
     /// By flag, when it was last used, and the flag that was read for it.
     used: BTreeMap<String, (u64, &'a str)>,
+    bulk_reads: Vec<BulkRead<'a>>,
 }
 
 impl<'a> Evidence<'a> {
@@ -58,6 +59,7 @@ impl<'a> Evidence<'a> {
         let mut used = gathered.with_prerequisites(view, environment);
         used.retain(|_, (at_ms, _)| *at_ms >= gathered.from_ms);
         Self {
+            bulk_reads: gathered.bulk_reads(view, environment),
             gathered,
             counts,
             coverage,
@@ -138,7 +140,11 @@ impl<'a> Evidence<'a> {
                 );
             }
             Some(_) => Some("a client that does not report counts has read it".into()),
-            None => self.gathered.doubts().into_iter().next(),
+            None => self.gathered.doubts().into_iter().next().or_else(|| {
+                let mut reads = self.bulk_reads.iter();
+                let read = reads.find(|read| read.flags.contains(&plan.key))?;
+                Some(read.doubt.clone())
+            }),
         };
         match doubt {
             Some(doubt) => (

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pennon_editing::cleanup::Received;
 use pennon_evaluator::{EnvironmentKey, StateKey};
 use pennon_raft_store::exposures::LastUsed;
 use pennon_raft_store::machine::Machine;
 
-use super::Summary;
+use super::{BulkScope, Summary};
+use crate::protocol::readers::REPORT_DELAY_MS;
 use crate::roster::Census;
 use crate::usage_ledger::{ReadResult, Series, Total};
 
@@ -24,6 +26,14 @@ pub struct Gathered {
     unheard: Vec<String>,
 }
 
+/// Reads of all the flags that a restricted token can get.
+pub struct BulkRead<'a> {
+    pub flags: BTreeSet<String>,
+    pub services: BTreeMap<&'a str, Total>,
+    /// Why one of those flags may have been used without a read of its own.
+    pub doubt: String,
+}
+
 impl Gathered {
     pub(crate) fn since(from_ms: u64) -> Self {
         Self {
@@ -38,7 +48,8 @@ impl Gathered {
             let last_ms = services.values().map(|total| total.last_ms).max();
             let known_ms = match series.result {
                 ReadResult::Lost => continue,
-                ReadResult::Bulk => &mut self.used.unreported_ms,
+                ReadResult::Bulk if series.reads_any_flag() => &mut self.used.unreported_ms,
+                ReadResult::Bulk => continue,
                 _ => self.used.flags.entry(series.flag.clone()).or_default(),
             };
             *known_ms = last_ms.unwrap_or(0).max(*known_ms);
@@ -148,9 +159,64 @@ impl Gathered {
             .collect()
     }
 
+    /// The bulk reads of restricted tokens. Each casts doubt only on its own flags.
+    pub fn bulk_reads(&self, view: &Machine, environment: &EnvironmentKey) -> Vec<BulkRead<'_>> {
+        let mut found = Vec::new();
+        for (series, services) in self.summary.series_of("") {
+            if series.result == ReadResult::Bulk
+                && let Some(scope) = BulkScope::from_name(&series.name)
+            {
+                let services = by_name(services);
+                let readers = describe_readers(&services);
+                found.push(BulkRead {
+                    flags: scope.flags(view, environment),
+                    services,
+                    doubt: format!("{} were read in bulk by {readers}", scope.words()),
+                });
+            }
+        }
+        found
+    }
+
+    /// The services that have read in bulk with a token that gets every flag.
+    pub fn unrestricted_bulk_readers(&self) -> BTreeMap<&str, Total> {
+        let all = self
+            .summary
+            .totals
+            .get(&Series::without_flag(ReadResult::Bulk));
+        all.map(by_name).unwrap_or_default()
+    }
+
+    /// What each service got in the latest report in which it read a flag by its key.
+    pub fn received(&self, flag: &str) -> BTreeSet<(String, Received)> {
+        let mut last_ms = BTreeMap::<(&str, Received), u64>::new();
+        for (series, services) in self.summary.series_of(flag) {
+            let received = match series.result {
+                ReadResult::Variant => Received::Variant,
+                result if result.is_about_attribute() => continue,
+                _ => Received::CodeDefault,
+            };
+            for (service, total) in services {
+                let known_ms = last_ms.entry((service, received)).or_default();
+                *known_ms = total.last_ms.max(*known_ms);
+            }
+        }
+        // The instances of a service report at different times within a minute.
+        let is_current = |service: &str, at_ms: u64| {
+            let both = [Received::Variant, Received::CodeDefault];
+            let mut times = both.iter().filter_map(|one| last_ms.get(&(service, *one)));
+            times.all(|other_ms| at_ms + REPORT_DELAY_MS >= *other_ms)
+        };
+        last_ms
+            .iter()
+            .filter(|((service, _), at_ms)| is_current(service, **at_ms))
+            .map(|((service, received), _)| (service.to_string(), *received))
+            .collect()
+    }
+
     /// Who may have read any flag without a count for it.
     pub fn blind_spots(&self) -> Vec<String> {
-        let bulk = self.summary.readers("");
+        let bulk = self.unrestricted_bulk_readers();
         let mut all = Vec::from_iter(self.unreported());
         if !bulk.is_empty() {
             all.push(format!(
@@ -198,6 +264,11 @@ impl Gathered {
             .chain(self.unreported())
             .chain(self.unheard.iter().cloned())
     }
+}
+
+fn by_name(services: &BTreeMap<String, Total>) -> BTreeMap<&str, Total> {
+    let all = services.iter();
+    all.map(|(name, total)| (name.as_str(), *total)).collect()
 }
 
 /// The latest readers, each with its last read.

@@ -13,8 +13,9 @@ use pennon_raft_store::exposures::LastUsed;
 use pennon_raft_store::raft::Member;
 use tokio::time::timeout;
 
+pub use self::bulk::BulkScope;
 use self::counts::Counts;
-pub use self::gathered::{Gathered, describe_readers, minute};
+pub use self::gathered::{BulkRead, Gathered, describe_readers, minute};
 use self::hosts::Hosts;
 use self::last_reads::LastReads;
 pub use self::recent::RecentReaders;
@@ -22,9 +23,10 @@ pub use self::summary::{Selection, Summary};
 use crate::context::NodeContext;
 use crate::protocol::calls::{ProcessReadsCall, UsageCall};
 use crate::protocol::readers::{ProcessReads, Reader};
-use crate::usage_ledger::{ReadCount, ReadResult, Series};
+use crate::usage_ledger::{ReadCount, Series};
 
 mod archive;
+mod bulk;
 mod counts;
 mod gathered;
 mod hosts;
@@ -136,7 +138,7 @@ impl UsageSink for Usage {
             return;
         }
         self.note(environment, reads.iter().map(|(series, _)| series.flag));
-        if reads.iter().any(|(one, _)| one.result == ReadResult::Bulk) {
+        if reads.iter().any(|(one, _)| one.reads_any_flag()) {
             self.with(environment.as_str(), |record, now| {
                 record.reads.note_unreported(now)
             });

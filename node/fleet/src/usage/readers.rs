@@ -69,6 +69,8 @@ pub async fn find(
         let mut warnings = Vec::new();
         // Only an environment that is deleted or is a preview loses many flags that nothing protects.
         let is_whole = removals.iter().all(|one| !one.is_protected);
+        let mut bulk_reads = gathered.bulk_reads(view, &environment);
+        bulk_reads.retain(|read| removals.iter().any(|one| read.flags.contains(&one.flag)));
         for removal in removals {
             let Some(read) = evidence.last_read(&removal) else {
                 continue;
@@ -91,6 +93,7 @@ pub async fn find(
             warnings[0] += &format!(", and so were {others}");
         }
         let doubts = gathered.unreachable().chain(gathered.blind_spots());
+        let doubts = doubts.chain(bulk_reads.into_iter().map(|read| read.doubt));
         warnings.extend(doubts.map(|why| format!("{environment} may have other readers: {why}")));
         if is_visible {
             readers.warnings.extend(warnings);

@@ -80,15 +80,23 @@ impl Summary {
         Ok(summary)
     }
 
-    /// The reads of a flag by service. With the empty key, the bulk reads.
-    pub fn readers(&self, flag: &str) -> BTreeMap<&str, Total> {
+    /// The series of a flag, each with its totals by service.
+    pub(super) fn series_of<'a>(
+        &'a self,
+        flag: &str,
+    ) -> impl Iterator<Item = (&'a Series, &'a BTreeMap<String, Total>)> {
         let first = Series {
             flag: flag.into(),
             ..Series::without_flag(ReadResult::Variant)
         };
         let all = self.totals.range(first..);
-        let reads = all
-            .take_while(|(series, _)| series.flag == flag)
+        all.take_while(move |(series, _)| series.flag == flag)
+    }
+
+    /// The reads of a flag by service. With the empty key, the bulk reads.
+    pub fn readers(&self, flag: &str) -> BTreeMap<&str, Total> {
+        let reads = self
+            .series_of(flag)
             .filter(|(series, _)| !series.result.is_about_attribute())
             .filter(|(series, _)| series.result != ReadResult::Lost);
         let mut readers = BTreeMap::<_, Total>::new();

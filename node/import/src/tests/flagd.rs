@@ -81,14 +81,23 @@ fn flags_can_be_a_list() {
 }
 
 #[test]
-fn metadata_is_named() {
-    let read = read(LIST, None);
-    read.assert_notes("metadata (flagSetId) is not imported");
-    let notes = &read.flags["color"].as_ref().unwrap().notes;
-    assert!(
-        notes.iter().any(|note| note.contains("metadata (owner)")),
-        "{notes:?}"
+fn a_flag_gets_the_metadata_of_its_set_and_its_own() {
+    let file = r#"{
+        "metadata": {"flagSetId": "shop", "team": "web", "tier": 1, "version": "3"},
+        "flags": {"color": {
+            "state": "ENABLED", "variants": {"a": "a"}, "defaultVariant": "a",
+            "metadata": {"tier": 2.5, "beta": true}
+        }}
+    }"#;
+    let read = read(file, None);
+    let color = read.flags["color"].as_ref().unwrap();
+    assert_eq!(
+        serde_json::json!(color.flag.as_ref().unwrap().metadata),
+        serde_json::json!({"team": "web", "tier": 2.5, "beta": true})
     );
+    let notes = &color.notes;
+    let names_reserved = |note: &String| note.contains("metadata version is not imported");
+    assert!(notes.iter().any(names_reserved), "{notes:?}");
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl TryFrom<Value> for Granted {
             } else {
                 return Err(format!(
                     "unknown role {word}; expected viewer, editor, approver, admin, \
-                     editor:PROJECT, approver:PROJECT or on-call"
+                     editor:PROJECT, approver:PROJECT, on-call or gate"
                 ));
             }
         }

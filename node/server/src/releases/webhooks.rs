@@ -2,6 +2,7 @@
 
 mod events;
 mod history;
+mod projects;
 mod sender;
 
 use std::collections::BTreeMap;
@@ -123,9 +124,9 @@ impl Worker {
         if let Err(why) = self.core.sharing.store() {
             return Err(io::Error::other(why.to_string()));
         }
-        let format = self.format();
+        let webhook = self.webhook.clone();
         let view = self.core.view();
-        let read = move |changes: &_| history::page(&view, changes, after, latest, format);
+        let read = move |changes: &_| history::page(&view, changes, after, latest, &webhook);
         let page = self.core.consult(read).await?;
         let continuity = continuity.get_or_insert_with(|| Continuity::after(after));
         if page.is_trimmed {
@@ -174,8 +175,16 @@ impl Worker {
     }
 
     fn audience(&self) -> u64 {
-        let filters = serde_json::json!([self.webhook.events, self.webhook.environments]);
-        xxh3_64_with_seed(filters.to_string().as_bytes(), self.format() as u64)
+        let webhook = &self.webhook;
+        let mut filters = vec![&webhook.events, &webhook.environments];
+        // Without projects, it is the number under which stored events were queued.
+        if !webhook.projects.is_empty() {
+            filters.push(&webhook.projects);
+        }
+        xxh3_64_with_seed(
+            serde_json::json!(filters).to_string().as_bytes(),
+            self.format() as u64,
+        )
     }
 
     /// The body to send. After an edit of the filters or the format it is made again, and may no longer be wanted.
@@ -184,9 +193,9 @@ impl Worker {
             return Ok(Some(message.body.clone()));
         }
         let version = message.version;
-        let format = self.format();
+        let webhook = self.webhook.clone();
         let view = self.core.view();
-        let read = move |changes: &_| history::read(&view, changes, version - 1, version, format);
+        let read = move |changes: &_| history::read(&view, changes, version - 1, version, &webhook);
         let lines = self.core.consult(read).await?;
         if lines.is_empty() {
             self.apply(QueueEvent::Gap(version));

@@ -9,13 +9,14 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::{Value, json};
 
 use super::Pipeline;
-use super::laws::{Ended, Objects, Options, PROJECT, System, policy_of};
+use super::laws::{Ended, Objects, Options, PROJECT, Renames, System, policy_of};
 
 const FOLDERS: [&str; 2] = ["flags", "environments/prod/policies"];
 
 pub(super) struct Binary {
     pipeline: Pipeline,
     request: Option<String>,
+    renames: Renames,
 }
 
 impl Binary {
@@ -23,6 +24,7 @@ impl Binary {
         Self {
             pipeline: Pipeline::empty(),
             request: None,
+            renames: Renames::default(),
         }
     }
 
@@ -33,6 +35,12 @@ impl Binary {
             .exits(0)
             .json();
         listed["items"].as_array().unwrap().clone()
+    }
+
+    fn require_approval(&self, is_required: bool) {
+        let line =
+            format!("env edit prod --require-approval {is_required} --override --reason test");
+        self.pipeline.all(&[&line]);
     }
 
     fn folder(&self, name: &str, id: &ObjectId) -> PathBuf {
@@ -99,6 +107,13 @@ impl System for Binary {
     }
 
     fn write(&mut self, values: Vec<(ObjectId, Value)>) {
+        // Only an enable lifts a kill switch.
+        if let [(policy, value)] = &values[..]
+            && value["enabled"] == true
+            && self.kill_switches().contains_key(policy)
+        {
+            return self.switch(policy, true);
+        }
         let changes = values.into_iter().map(|(id, value)| {
             pennon_client::api::Change::new(
                 named(&id),
@@ -135,6 +150,7 @@ impl System for Binary {
             prunes,
             has_project,
             requests_approval,
+            is_gated,
         } = options;
         let options = [
             (prunes, " --prune"),
@@ -147,12 +163,26 @@ impl System for Binary {
                 .filter(|(is_given, _)| *is_given)
                 .map(|(_, option)| option),
         );
+        if is_gated || requests_approval {
+            self.require_approval(true);
+        }
         let said = self.pipeline.run(&line);
+        // With 7, the request has the disable of a swap.
+        let is_written = matches!(said.code, Some(0 | 7));
+        self.request = is_written
+            .then(|| said.json()["pending"].as_str().map(String::from))
+            .flatten();
+        let rejected = self.request.take_if(|_| is_gated);
+        if let Some(key) = &rejected {
+            self.pipeline.all(&[&format!("pending cancel {key} --yes")]);
+        }
+        if is_gated || requests_approval {
+            self.require_approval(false);
+        }
         match said.code {
-            Some(0) => {
-                self.request = said.json()["pending"].as_str().map(String::from);
-                Ended::Written
-            }
+            _ if rejected.is_some() => Ended::Held,
+            _ if is_written => Ended::Written,
+            Some(6) => Ended::Held,
             Some(4) if said.err.contains("with changes in the cluster") => Ended::Conflict,
             _ => {
                 println!("{}", said.err);
@@ -169,9 +199,20 @@ impl System for Binary {
 
     fn export(&mut self, name: &str, files: &Objects) -> Objects {
         self.check_out(name, files);
+        let (current, former) = self.renames.names(name);
         self.pipeline
-            .run(&format!("export -f DIR/{name} --name {name}"))
+            .run(&format!("export -f DIR/{name} --name {current}"))
             .exits(0);
+        self.pipeline
+            .commit(&format!("{name}/pennon.json"), "was", json!(former));
+        // The search turns the requirement on and off by hand.
+        let settings = self
+            .pipeline
+            .path(name)
+            .join("environments/prod/environment.json");
+        if settings.exists() {
+            fs::remove_file(settings).unwrap();
+        }
         assert!(!self.pipeline.path(name).join("environments/pr").exists());
         let mut files = Objects::new();
         for id_of in [|key: &str| ObjectId::flag(key), policy_of] {
@@ -193,6 +234,14 @@ impl System for Binary {
             }
         }
         files
+    }
+
+    fn rename(&mut self, name: &str) {
+        self.renames.add(name);
+        let (current, former) = self.renames.names(name);
+        let manifest = format!("{name}/pennon.json");
+        self.pipeline.commit(&manifest, "name", json!(current));
+        self.pipeline.commit(&manifest, "was", json!(former));
     }
 
     fn trim_history(&mut self) {

@@ -25,6 +25,8 @@ pub(super) struct Options {
     pub(super) prunes: bool,
     pub(super) has_project: bool,
     pub(super) requests_approval: bool,
+    /// Whether `prod` requires an approval for this run, and nobody gives it.
+    pub(super) is_gated: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,11 +34,13 @@ pub(super) enum Ended {
     Written,
     Conflict,
     Invalid,
+    /// It lacks an approval, or its request is rejected.
+    Held,
 }
 
 pub(super) trait System {
     fn objects(&self) -> Objects;
-    /// By policy.
+    /// By policy, also of a deleted one.
     fn kill_switches(&self) -> BTreeMap<ObjectId, u64>;
     fn version(&self) -> u64;
     /// Null deletes.
@@ -48,9 +52,28 @@ pub(super) trait System {
     /// Approves and applies the request of the last sync, if it made one.
     fn approve(&mut self);
     fn export(&mut self, name: &str, files: &Objects) -> Objects;
+    /// Gives a directory a new name in the cluster. Its later runs name the former one.
+    fn rename(&mut self, name: &str);
     fn trim_history(&mut self);
     fn back_up(&mut self);
     fn restore(&mut self);
+}
+
+/// How often each directory was renamed.
+#[derive(Default)]
+pub(super) struct Renames(BTreeMap<String, usize>);
+
+impl Renames {
+    pub(super) fn add(&mut self, name: &str) {
+        *self.0.entry(name.into()).or_default() += 1;
+    }
+
+    /// The directory's name in the cluster, and its former one.
+    pub(super) fn names(&self, name: &str) -> (String, Option<String>) {
+        let count = self.0.get(name).copied().unwrap_or(0);
+        let former = count.checked_sub(1).map(|before| format!("{name}{before}"));
+        (format!("{name}{count}"), former)
+    }
 }
 
 pub(super) fn policy_of(key: &str) -> ObjectId {
@@ -114,6 +137,42 @@ struct Directory {
     exported: Option<Objects>,
     /// What a restore has left of the objects whose exported changes it took back. `None` if it deleted one.
     rewound: BTreeMap<ObjectId, Option<Parts>>,
+    /// The policies that a refused run has turned off since that export.
+    disabled_since_export: BTreeSet<ObjectId>,
+    /// The edits that wait, each with the number of the first run that had it. `None` after a restore.
+    tried: Option<BTreeMap<ObjectId, (Value, usize)>>,
+    /// Whether it was renamed, and no run has moved all of its records yet.
+    is_renamed: bool,
+}
+
+impl Directory {
+    fn exported_parts(&self) -> BTreeMap<ObjectId, Parts> {
+        let mut all = all_parts(self.exported.as_ref().unwrap_or(&Objects::new()));
+        for id in &self.disabled_since_export {
+            if let Some(parts) = all.get_mut(id) {
+                parts.insert("enabled".into(), false.into());
+            }
+        }
+        all
+    }
+
+    /// What an edit of a file is measured against, and the version that the file knows.
+    fn base<'a>(
+        &'a self,
+        id: &ObjectId,
+        exported: &'a BTreeMap<ObjectId, Parts>,
+        cluster: &Objects,
+    ) -> (Option<&'a Parts>, u64) {
+        let known = self.versions.get(id).copied().unwrap_or(0);
+        let version = self.files.get(id).map_or(known, |(version, _)| *version);
+        let released = self.released.get(id).filter(|_| cluster.contains_key(id));
+        let base = match (exported.get(id), self.rewound.get(id)) {
+            (Some(_), Some(restored)) if version > known => restored.as_ref(),
+            (Some(exported), None) if version > known => Some(exported),
+            _ => self.said.get(id).or(released),
+        };
+        (base, version)
+    }
 }
 
 struct Search<S> {
@@ -122,6 +181,9 @@ struct Search<S> {
     directories: BTreeMap<&'static str, Directory>,
     /// The version of the backup, and the directories as they were then.
     backed_up: Option<(u64, BTreeMap<&'static str, Directory>)>,
+    backed_up_objects: Objects,
+    /// The objects that a run has deleted last.
+    pruned: BTreeSet<ObjectId>,
     has_preview: bool,
     flags: usize,
     log: Vec<String>,
@@ -282,6 +344,8 @@ impl<S: System> Search<S> {
                 self.system.write(vec![(id, value)]);
             }
         }
+        let now = self.system.objects();
+        self.pruned.retain(|id| !now.contains_key(id));
         self.log.push(format!(
             "by hand: {}",
             difference(&objects, &self.system.objects())
@@ -301,27 +365,16 @@ impl<S: System> Search<S> {
     ) -> Result<BTreeMap<ObjectId, Parts>, Ended> {
         let directory = &self.directories[name];
         let (files, mut expected) = (all_parts(&directory.files), all_parts(cluster));
-        let exported = all_parts(directory.exported.as_ref().unwrap_or(&Objects::new()));
+        let exported = directory.exported_parts();
         let kill_switches = self.system.kill_switches();
         let ids = BTreeSet::from_iter(files.keys().chain(directory.said.keys()));
         for id in ids.into_iter().filter(|id| self.is_selected(id, options)) {
-            let known = directory.versions.get(id).copied().unwrap_or(0);
-            let version = directory
-                .files
-                .get(id)
-                .map_or(known, |(version, _)| *version);
-            let released = directory.released.get(id);
-            let released = released.filter(|_| cluster.contains_key(id));
-            let base = match (exported.get(id), directory.rewound.get(id)) {
-                (Some(_), Some(restored)) if version > known => restored.as_ref(),
-                (Some(exported), None) if version > known => Some(exported),
-                _ => directory.said.get(id).or(released),
-            };
+            let (base, version) = directory.base(id, &exported, cluster);
             let is_shared = self
                 .directories
                 .iter()
                 .any(|(other, one)| *other != name && one.said.contains_key(id));
-            let merged = match (files.get(id), expected.get(id)) {
+            let mut merged = match (files.get(id), expected.get(id)) {
                 (None, _) if !options.prunes || is_shared => continue,
                 (Some(file), Some(current)) => {
                     let base = base.cloned().unwrap_or_default();
@@ -337,13 +390,26 @@ impl<S: System> Search<S> {
                 {
                     None
                 }
+                // It has moved here from a directory whose job came first.
+                (Some(file), None)
+                    if self.pruned.contains(id) && !directory.said.contains_key(id) =>
+                {
+                    Some(file.clone())
+                }
                 (file, current) => choose(base, file, current)?.cloned(),
             };
             let lifts = merged
                 .as_ref()
                 .is_some_and(|parts| parts.get("enabled") == Some(&true.into()));
             if lifts && kill_switches.get(id).is_some_and(|at| *at > version) {
-                return Err(Ended::Conflict);
+                if cluster.contains_key(id) {
+                    return Err(Ended::Conflict);
+                }
+                // A deleted flag comes back off.
+                merged
+                    .as_mut()
+                    .unwrap()
+                    .insert("enabled".into(), false.into());
             }
             match merged {
                 Some(merged) => expected.insert(id.clone(), merged),
@@ -361,7 +427,7 @@ impl<S: System> Search<S> {
     }
 
     fn sync(&mut self, name: &'static str, mut options: Options) -> Result<Ended, String> {
-        let (before, version) = (self.system.objects(), self.system.version());
+        let before = self.system.objects();
         let files = self.directories[name].files.clone();
         options.has_project &= files.keys().any(|id| self.is_selected(id, options));
         let expected = self.expected(name, options, &before);
@@ -369,13 +435,24 @@ impl<S: System> Search<S> {
         self.log.push(format!("sync {name} {options:?}: {ended:?}"));
         *self.counts.entry(ended).or_default() += 1;
         let reason = expected.as_ref().err().copied().unwrap_or(Ended::Written);
-        require(ended == reason, || {
+        let reason = match ended == Ended::Conflict
+            && (self.may_lift_block(name, &before) || self.has_replaced_twice(name, &before))
+        {
+            true => Ended::Conflict,
+            false => reason,
+        };
+        let expected =
+            expected.and_then(|parts| (reason == Ended::Written).then_some(parts).ok_or(reason));
+        let is_held = ended == Ended::Held && options.is_gated && reason == Ended::Written;
+        require(ended == reason || is_held, || {
             format!("law 4 or 5: expected {reason:?}")
         })?;
-        let Ok(mut expected) = expected else {
-            require(self.system.version() == version, || "law 3".into())?;
+        let (Ok(mut expected), false) = (expected, is_held) else {
+            self.check_disables(name, options, &before)?;
             return Ok(ended);
         };
+        options.is_gated = false;
+        options.requests_approval = false;
         self.system.approve();
         let after = all_parts(&self.system.objects());
         for (id, parts) in &mut expected {
@@ -401,7 +478,13 @@ impl<S: System> Search<S> {
             || "law 6".into(),
         )?;
 
+        self.pruned.retain(|id| !after.contains_key(id));
+        self.pruned
+            .extend(before.keys().filter(|id| !after.contains_key(id)).cloned());
         let mut directory = self.directories[name].clone();
+        if let Some(tried) = &mut directory.tried {
+            tried.retain(|id, _| !self.is_selected(id, options));
+        }
         for (id, (version, value)) in files.iter().filter(|(id, _)| self.is_selected(id, options)) {
             directory.said.insert(id.clone(), parts(value));
             let known = directory.versions.entry(id.clone()).or_default();
@@ -422,9 +505,156 @@ impl<S: System> Search<S> {
             directory.commits.push(files.clone());
             directory.applied = files;
             directory.exported = None;
+            directory.tried = Some(BTreeMap::new());
+            directory.is_renamed = false;
         }
         self.directories.insert(name, directory);
         Ok(ended)
+    }
+
+    /// Whether a file begins with a rule that serves `on`, while only the cluster has one that serves `off`. That is a
+    /// conflict if the first would overtake the second, which the parts do not tell.
+    fn may_lift_block(&self, name: &str, cluster: &Objects) -> bool {
+        self.directories[name].files.iter().any(|(id, (_, file))| {
+            let Some((_, current)) = cluster.get(id) else {
+                return false;
+            };
+            let own = file["rules"].as_array().cloned().unwrap_or_default();
+            let mut others = current["rules"].as_array().into_iter().flatten();
+            file["rules"][0]["serve"]["variant"] == "on"
+                && current["rules"][0] != file["rules"][0]
+                && others.any(|rule| rule["serve"]["variant"] == "off" && !own.contains(rule))
+        })
+    }
+
+    /// Whether a file and the cluster have each put a rule of their own in the place of the same one. The merge takes
+    /// that for two edits of one rule.
+    fn has_replaced_twice(&self, name: &str, cluster: &Objects) -> bool {
+        let directory = &self.directories[name];
+        let exported = directory.exported_parts();
+        let rules = |parts: &Parts| {
+            BTreeSet::from_iter(
+                parts
+                    .keys()
+                    .filter(|part| part.starts_with("rule "))
+                    .cloned(),
+            )
+        };
+        directory.files.iter().any(|(id, (_, file))| {
+            let (Some(base), Some((_, current))) =
+                (directory.base(id, &exported, cluster).0, cluster.get(id))
+            else {
+                return false;
+            };
+            let [base, file, current] = [base, &parts(file), &parts(current)].map(rules);
+            base.iter()
+                .any(|rule| !file.contains(rule) && !current.contains(rule))
+                && !file.is_subset(&base)
+                && !current.is_subset(&base)
+        })
+    }
+
+    /// Law 3, for a run that did not apply its files. Whether another edit raises a flag is for the review to say, so
+    /// this knows only the two ends: a disable alone goes ahead, and one that came with an enable waits.
+    fn check_disables(&mut self, name: &'static str, options: Options, before: &Objects) -> Broken {
+        let mut directory = self.directories[name].clone();
+        let exported = directory.exported_parts();
+        let [old, new] = [before, &self.system.objects()].map(all_parts);
+        let is_on = |parts: Option<&Parts>| parts.is_some_and(|parts| parts["enabled"] == true);
+        let run = self.log.len();
+        let (mut disables, mut enables, mut others) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut tried = directory.tried.clone().unwrap_or_default();
+        for (id, (_, value)) in &directory.files {
+            if id.kind() != Kind::Policy || !self.is_selected(id, options) {
+                continue;
+            }
+            let (file, (base, _)) = (parts(value), directory.base(id, &exported, before));
+            let is_edit = |part: &String| {
+                [base, old.get(id)]
+                    .iter()
+                    .all(|side| side.and_then(|side| side.get(part)) != file.get(part))
+            };
+            let is_moved = self.pruned.contains(id) && !directory.said.contains_key(id);
+            if !file
+                .keys()
+                .chain(base.into_iter().flat_map(Parts::keys))
+                .any(is_edit)
+                && !is_moved
+            {
+                continue;
+            }
+            let (_, first) = match tried.get(id) {
+                Some(earlier) if earlier.0 == *value => earlier.clone(),
+                _ => (Value::Null, run),
+            };
+            tried.insert(id.clone(), (value.clone(), first));
+            let is_switched = is_edit(&"enabled".to_owned());
+            match (is_on(old.get(id)), is_on(Some(&file))) {
+                (true, false) if is_switched && base.is_some() => {
+                    disables.insert(id.clone(), first);
+                }
+                (false, true) if is_switched && old.contains_key(id) => enables.push(first),
+                _ => others.push(first),
+            }
+        }
+        let mut allowed = old.clone();
+        for (id, first) in disables {
+            let is_off = !is_on(new.get(&id));
+            let came_with = |runs: &[usize]| runs.iter().any(|run| *run >= first);
+            if directory.tried.is_some() {
+                require(!(is_off && came_with(&enables)), || {
+                    format!("law 3: the swap of the {id} is split")
+                })?;
+                require(is_off || came_with(&enables) || came_with(&others), || {
+                    format!("law 3: the {id} waits")
+                })?;
+            }
+            if is_off {
+                let bases = [
+                    allowed.get_mut(&id),
+                    directory.said.get_mut(&id),
+                    directory.released.get_mut(&id),
+                    directory.rewound.get_mut(&id).and_then(Option::as_mut),
+                ];
+                for parts in bases.into_iter().flatten() {
+                    parts.insert("enabled".into(), false.into());
+                }
+                directory.disabled_since_export.insert(id);
+            }
+        }
+        require(new == allowed, || {
+            format!("law 3: {}", difference(before, &self.system.objects()))
+        })?;
+        directory.tried = directory.tried.map(|_| tried);
+        self.directories.insert(name, directory);
+        Ok(())
+    }
+
+    /// Moves the files of a flag to the other directory, as they are exported now.
+    fn move_flag(&mut self, from: &'static str) {
+        let Some(to) = self.directories.keys().copied().find(|name| *name != from) else {
+            return;
+        };
+        let (cluster, source) = (self.system.objects(), self.directories[from].files.clone());
+        let (flag, _) = self.pick(&source, Some(Kind::Flag)).unwrap();
+        let target = self.directories.get_mut(to).unwrap();
+        let is_settled = target.files == target.applied && target.exported.is_none();
+        if !is_settled
+            || source.len() <= 4
+            || target.files.contains_key(&flag)
+            || target.versions.contains_key(&flag)
+        {
+            return;
+        }
+        target
+            .files
+            .extend(cluster.into_iter().filter(|(id, _)| id.key() == flag.key()));
+        target.exported = Some(target.files.clone());
+        target.rewound.clear();
+        target.disabled_since_export.clear();
+        let source = self.directories.get_mut(from).unwrap();
+        source.files.retain(|id, _| id.key() != flag.key());
+        self.log.push(format!("move {flag} from {from} to {to}"));
     }
 
     fn export(&mut self, name: &'static str) -> Broken {
@@ -444,6 +674,7 @@ impl<S: System> Search<S> {
         let directory = self.directories.get_mut(name).unwrap();
         directory.exported = Some(files.clone());
         directory.rewound.clear();
+        directory.disabled_since_export.clear();
         directory.files = files;
         Ok(())
     }
@@ -453,9 +684,17 @@ impl<S: System> Search<S> {
         self.system.restore();
         let after = self.system.objects();
         self.has_preview = false;
+        self.pruned.retain(|id| !after.contains_key(id));
         for (name, earlier) in earlier {
             let directory = self.directories.get_mut(name).unwrap();
+            // A file that came after the backup is measured against the backup's object.
+            let mut later = all_parts(&self.backed_up_objects);
+            later.retain(|id, _| directory.said.contains_key(id) && !earlier.said.contains_key(id));
             (directory.said, directory.released) = (earlier.said, earlier.released);
+            for (id, parts) in later {
+                directory.released.entry(id).or_insert(parts);
+            }
+            directory.tried = None;
             for (id, (version, _)) in directory.exported.iter().flatten() {
                 let [old, new] = [&before, &after].map(|all| all.get(id).map(|(_, value)| value));
                 if *version > backup_version && old != new {
@@ -472,7 +711,7 @@ impl<S: System> Search<S> {
             false => "main",
         };
         let has_export = self.directories.values().any(|one| one.exported.is_some());
-        match self.random.random_range(0..20) {
+        match self.random.random_range(0..22) {
             0..5 => self.commit(name),
             5..10 => self.by_hand(),
             10..16 => {
@@ -480,6 +719,7 @@ impl<S: System> Search<S> {
                     prunes: self.random.random_ratio(2, 3),
                     has_project: !has_export && self.random.random_ratio(1, 6),
                     requests_approval: self.random.random_ratio(1, 5),
+                    is_gated: self.random.random_ratio(1, 3),
                 };
                 if self.sync(name, options)? != Ended::Written && self.random.random() {
                     let directory = self.directories.get_mut(name).unwrap();
@@ -501,9 +741,22 @@ impl<S: System> Search<S> {
                 self.system.trim_history();
                 self.log.push("trim".into());
             }
+            18 => self.move_flag(name),
+            19 if self.directories[name].is_renamed => {}
+            19 => {
+                self.system.rename(name);
+                let directory = self.directories.get_mut(name).unwrap();
+                directory.is_renamed = true;
+                directory.tried = None;
+                // A backup has its records under the former name.
+                self.backed_up = None;
+                self.log.push(format!("rename {name}"));
+            }
             _ => match self.backed_up.take() {
+                None if self.directories.values().any(|one| one.is_renamed) => {}
                 None => {
                     self.system.back_up();
+                    self.backed_up_objects = self.system.objects();
                     self.backed_up = Some((self.system.version(), self.directories.clone()));
                     self.log.push("backup".into());
                 }
@@ -552,6 +805,8 @@ fn search<S: System>(runs: u64, system: impl Fn() -> S) -> Vec<String> {
             random: StdRng::seed_from_u64(seed),
             directories: BTreeMap::new(),
             backed_up: None,
+            backed_up_objects: Objects::new(),
+            pruned: BTreeSet::new(),
             has_preview: false,
             flags: 0,
             log: Vec::new(),

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::{HistoryLine, HistoryPage, SyncRequest};
+use pennon_client::api::{Change, HistoryLine, HistoryPage, SyncPlan, SyncRequest};
 use pennon_editing::caller::Caller;
 use pennon_editing::edits::files::{Past, sync};
+use pennon_editing::edits::review::{Deferral, Editor};
 use pennon_editing::present::named;
 use pennon_editing::retentions::EventLimits;
-use pennon_editing::{restore, stored};
+use pennon_editing::{movers, restore, stored};
 use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
-    Batch, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome,
+    Batch, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome, Refusal,
 };
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::log::LogId;
@@ -22,7 +23,7 @@ use pennon_raft_store::values::{
 };
 use serde_json::{Value, json};
 
-use super::laws::{Ended, Objects, Options, PROJECT, System};
+use super::laws::{Ended, Objects, Options, PROJECT, Renames, System};
 
 pub(super) struct Memory {
     machine: Machine,
@@ -33,6 +34,7 @@ pub(super) struct Memory {
     request: Option<(String, Origin)>,
     backup: Option<Machine>,
     has_records: bool,
+    renames: Renames,
 }
 
 fn write(object: ObjectId, value: &Value) -> RequestedWrite {
@@ -48,6 +50,14 @@ fn id_of(name: &pennon_client::api::ObjectName) -> ObjectId {
     ObjectId::new(name.kind.parse().unwrap(), environment, &name.key).unwrap()
 }
 
+fn from_files(directory: &str, plan: &SyncPlan) -> Origin {
+    let mut origin = Origin::new("ci", None);
+    origin.set_from_files(true);
+    origin.directory = Some(directory.to_owned());
+    origin.base = Some(plan.base.get());
+    origin
+}
+
 fn by_hand() -> Origin {
     Origin::new("ada", None)
 }
@@ -61,6 +71,7 @@ impl Memory {
             request: None,
             backup: None,
             has_records: true,
+            renames: Renames::default(),
         };
         memory.apply(&Command::Raise(FEATURE_LEVEL));
         memory
@@ -133,6 +144,107 @@ impl Memory {
         )));
     }
 
+    fn plan(&self, name: &str, files: &Objects, options: Options) -> SyncPlan {
+        let files = files.iter().map(|(id, (version, value))| {
+            let mut file = json!(named(id));
+            (file["exported_version"], file["value"]) = (json!(version), value.clone());
+            file
+        });
+        let (directory, was) = self.renames.names(name);
+        let request = json!({
+            "directory": directory, "was": was, "cluster": self.machine.cluster().to_string(), "files": Vec::from_iter(files),
+            "prune": options.prunes, "project": options.has_project.then_some(PROJECT),
+        });
+        let request: SyncRequest = serde_json::from_value(request).unwrap();
+        let read_past =
+            |object: &ObjectId, since, applier| Ok(self.past(object, since, Past::new(applier)));
+        let editor = Editor {
+            view: self.machine.clone().into(),
+            history: Box::new(|_, _| Ok(None)),
+            caller: Caller::Operator,
+            now_ms: 1_000,
+            deferral: Deferral::default(),
+            subjects: Vec::new(),
+            work_left: movers::WORK_MAX.into(),
+            loaded: Box::new(|_| None),
+            in_use: Vec::new(),
+        };
+        let left = Default::default();
+        let mut plan =
+            sync::plan(&self.machine, &editor.caller, &request, &left, &read_past).unwrap();
+        sync::add_disables(&editor, &request, &mut plan);
+        plan
+    }
+
+    fn records(&self, changes: Option<&[Change]>) -> Vec<RequestedWrite> {
+        let changes = changes.into_iter().flatten().filter(|_| self.has_records);
+        changes
+            .map(|one| write(id_of(&one.object), one.value.as_ref().unwrap_or_default()))
+            .collect()
+    }
+
+    /// Whether `prod` would refuse these writes for lack of an approval, if it required one.
+    fn lacks_approval(&self, writes: &[RequestedWrite], origin: &Origin) -> bool {
+        let mut draft = DraftBatch::on(&self.machine);
+        let gate = write(
+            ObjectId::environment_object("prod"),
+            &json!({"require_approval": true}),
+        );
+        draft.plan(&Request::new(vec![gate], by_hand()));
+        let planned =
+            DraftBatch::on(draft.machine()).plan(&Request::new(writes.to_vec(), origin.clone()));
+        matches!(
+            planned,
+            Planned::Answered(Outcome::Refused {
+                refusal: Refusal::ApprovalRequired(..),
+                ..
+            })
+        )
+    }
+
+    fn apply_plan(&mut self, directory: &str, plan: &SyncPlan, options: Options) -> Ended {
+        if !plan.conflicts.is_empty() {
+            return Ended::Conflict;
+        }
+        let as_write =
+            |name, value: &Option<Value>| write(id_of(name), value.as_ref().unwrap_or_default());
+        let mut writes = Vec::from_iter(
+            plan.objects
+                .iter()
+                .map(|one| as_write(&one.object, &one.after)),
+        );
+        let records = plan.records.iter().filter(|_| self.has_records);
+        let (records, seeds): (Vec<_>, Vec<_>) = records
+            .map(|one| as_write(&one.object, &one.value))
+            .partition(|record| {
+                let object =
+                    pennon_raft_store::values::AppliedFile::subject_or_self(&record.object);
+                writes.iter().any(|write| write.object == object)
+            });
+        let origin = from_files(directory, plan);
+        if options.is_gated && self.lacks_approval(&writes, &origin) {
+            return Ended::Held;
+        }
+        let is_accepted = if options.requests_approval && !writes.is_empty() {
+            let change = PendingChange {
+                writes: writes.iter().map(PendingWrite::deferred).collect(),
+                applied_files: records.iter().map(PendingWrite::deferred).collect(),
+                needs_approval: true,
+                ..PendingChange::default()
+            };
+            self.request = self.defer(change, &origin).map(|key| (key, origin));
+            self.request.is_some()
+        } else {
+            writes.extend(records);
+            self.commit(&Request::new(writes, origin))
+        };
+        if !is_accepted {
+            return Ended::Invalid;
+        }
+        assert!(self.commit(&Request::new(seeds, Origin::new("ci", None))));
+        Ended::Written
+    }
+
     fn past(&self, object: &ObjectId, since: u64, mut past: Past) -> Past {
         let mut page = HistoryPage::default();
         page.items = self
@@ -175,12 +287,11 @@ impl System for Memory {
     }
 
     fn kill_switches(&self) -> BTreeMap<ObjectId, u64> {
-        let policies = self
-            .machine
-            .all_objects()
-            .filter(|(id, _)| id.kind() == Kind::Policy);
-        policies
-            .filter_map(|(id, _)| Some((id.clone(), self.machine.kill_switch(id)?.version)))
+        let all = self.machine.all_objects();
+        let records = all.filter(|(id, _)| id.kind() == Kind::KillSwitch);
+        records
+            .map(|(id, _)| id.sibling(Kind::Policy))
+            .filter_map(|id| Some((id.clone(), self.machine.lasting_kill_switch(&id)?.version)))
             .collect()
     }
 
@@ -216,66 +327,27 @@ impl System for Memory {
     }
 
     fn sync(&mut self, name: &str, files: &Objects, options: Options) -> Ended {
-        let files = files.iter().map(|(id, (version, value))| {
-            let mut file = json!(named(id));
-            (file["exported_version"], file["value"]) = (json!(version), value.clone());
-            file
-        });
-        let request = json!({
-            "directory": name, "cluster": self.machine.cluster().to_string(), "files": Vec::from_iter(files),
-            "prune": options.prunes, "project": options.has_project.then_some(PROJECT),
-        });
-        let request: SyncRequest = serde_json::from_value(request).unwrap();
-        let read_past =
-            |object: &ObjectId, since, applier| Ok(self.past(object, since, Past::new(applier)));
-        let plan = sync::plan(
-            &self.machine,
-            &Caller::Operator,
-            &request,
-            &Default::default(),
-            &read_past,
-        )
-        .unwrap();
-        if !plan.conflicts.is_empty() {
-            return Ended::Conflict;
+        let (directory, _) = self.renames.names(name);
+        let plan = self.plan(name, files, options);
+        let ended = self.apply_plan(&directory, &plan, options);
+        if ended == Ended::Written {
+            return ended;
         }
-        let as_write =
-            |name, value: &Option<Value>| write(id_of(name), value.as_ref().unwrap_or_default());
-        let mut writes = Vec::from_iter(
-            plan.objects
-                .iter()
-                .map(|one| as_write(&one.object, &one.after)),
-        );
-        let records = plan.records.iter().filter(|_| self.has_records);
-        let (records, seeds): (Vec<_>, Vec<_>) = records
-            .map(|one| as_write(&one.object, &one.value))
-            .partition(|record| {
-                let object =
-                    pennon_raft_store::values::AppliedFile::subject_or_self(&record.object);
-                writes.iter().any(|write| write.object == object)
-            });
-        let mut origin = Origin::new("ci", None);
-        origin.set_from_files(true);
-        origin.directory = Some(name.to_owned());
-        origin.base = Some(plan.base.get());
-        let is_accepted = if options.requests_approval && !writes.is_empty() {
-            let change = PendingChange {
-                writes: writes.iter().map(PendingWrite::deferred).collect(),
-                applied_files: records.iter().map(PendingWrite::deferred).collect(),
-                needs_approval: true,
-                ..PendingChange::default()
-            };
-            self.request = self.defer(change, &origin).map(|key| (key, origin));
-            self.request.is_some()
-        } else {
-            writes.extend(records);
-            self.commit(&Request::new(writes, origin))
-        };
-        if !is_accepted {
-            return Ended::Invalid;
+        let mut writes = Vec::new();
+        for name in plan.disables.iter().flatten() {
+            let mut policy = stored::value(&self.machine, &id_of(name));
+            policy["enabled"] = false.into();
+            writes.push(write(id_of(name), &policy));
         }
-        assert!(self.commit(&Request::new(seeds, Origin::new("ci", None))));
-        Ended::Written
+        writes.extend(self.records(plan.disable_records.as_deref()));
+        assert!(self.commit(&Request::new(writes, from_files(&directory, &plan))));
+        let tried = self.records(self.plan(name, files, options).tried.as_deref());
+        assert!(self.commit(&Request::new(tried, Origin::new("ci", None))));
+        ended
+    }
+
+    fn rename(&mut self, name: &str) {
+        self.renames.add(name);
     }
 
     fn approve(&mut self) {

@@ -27,6 +27,12 @@ pub struct AppliedFile {
     /// Whether the file was removed, and its object is gone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_removed: bool,
+    /// Whether no file was applied yet, so that the record holds only `tried`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_placeholder: bool,
+    /// A later text of the file, which a run has tried to apply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tried: Option<TriedFile>,
     /// Only in a request without a value: the version at which the object equaled the file. If the object has changed
     /// since, the stored record stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,6 +41,15 @@ pub struct AppliedFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<serde_json::Map<String, Value>>")]
     pub value: Option<Box<RawValue>>,
+}
+
+/// An edit that was refused, or waits for an approval. It tells a later disable from the other half of a swap (S3).
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TriedFile {
+    /// The hash of the file's text.
+    pub hash: String,
+    /// The cluster's version when the first run planned it.
+    pub version: u64,
 }
 
 impl AppliedFile {

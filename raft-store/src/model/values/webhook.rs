@@ -1,6 +1,6 @@
 //! A destination for notifications.
 
-use pennon_evaluator::Fault;
+use pennon_evaluator::{Fault, check_project_name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,9 @@ pub struct Webhook {
     /// Only events that affect these environments or all of them. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub environments: Vec<String>,
+    /// Only events about the flags and segments of these projects, and about what those use. Default: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub projects: Vec<String>,
     /// The version that created it. The cluster sets it.
     #[serde(default)]
     pub since_version: u64,
@@ -48,6 +51,9 @@ impl Webhook {
 
 impl StoredValue for Webhook {
     fn check(&self) -> Result<(), Fault> {
+        for name in &self.projects {
+            check_project_name(name).map_err(|error| Fault::new("/projects", error.to_string()))?;
+        }
         require(
             !(self.slack && self.teams),
             "/teams",

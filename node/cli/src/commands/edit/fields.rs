@@ -15,7 +15,7 @@ use crate::output::terminal::json_name;
 use crate::remote::connection::CliContext;
 
 #[derive(Args, Debug)]
-#[group(required = true, args = ["description", "add_tag", "remove_tag", "variant", "remove_variant", "off_variant", "schema", "project", "owner", "remove_by"])]
+#[group(required = true, args = ["description", "add_tag", "remove_tag", "variant", "remove_variant", "off_variant", "schema", "project", "owner", "remove_by", "metadata"])]
 pub struct FlagFields {
     /// New description
     #[arg(long, value_name = "TEXT")]
@@ -122,6 +122,14 @@ pub struct EnvironmentFields {
     /// Require another person's approval for changes
     #[arg(long, value_name = "BOOL")]
     require_approval: Option<bool>,
+    /// Require it only for the flags of these projects, and for what those use. Replaces the earlier setting
+    #[arg(
+        long,
+        value_name = "PROJECT,…",
+        value_delimiter = ',',
+        conflicts_with = "require_approval"
+    )]
+    require_approval_for: Option<Vec<String>>,
     #[arg(long, value_name = "BOOL", hide = true)]
     hold_disables: Option<bool>,
     #[arg(long, value_name = "BOOL", hide = true)]
@@ -151,8 +159,17 @@ impl EnvironmentFields {
         let given = json!({
             "name": self.name, "description": self.description, "protected": protected,
             "require_approval": self.require_approval, "staleness_bound_ms": bound_ms,
-            "live_review": self.live_review,
+            "live_review": self.live_review, "require_approval_for": self.require_approval_for,
         });
+        // The two fields are one setting.
+        if let Some(fields) = value.as_object_mut() {
+            if self.require_approval.is_some() {
+                fields.shift_remove("require_approval_for");
+            }
+            if self.require_approval_for.is_some() {
+                fields.shift_remove("require_approval");
+            }
+        }
         set_given(&mut value, &given);
         review
             .save(context, draft(&object, base, value), "edit")

@@ -133,6 +133,9 @@ fn facts(flag: &Flag) -> Vec<String> {
     ] {
         lines.extend(value.as_ref().map(|value| format!("{label}: {value}")));
     }
+    for (name, value) in &flag.metadata {
+        lines.push(format!("Metadata {name} = {value}"));
+    }
     lines
 }
 

@@ -39,6 +39,9 @@ pub enum WebhookVerb {
         /// Only events that affect these environments [default: all]
         #[arg(short, long, value_name = "ENV,…", value_delimiter = ',')]
         env: Vec<String>,
+        /// Only events about the flags of these projects, and about what those use [default: all]
+        #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+        project: Vec<String>,
         #[command(flatten)]
         why: WriteArgs,
     },
@@ -101,6 +104,7 @@ impl WebhookVerb {
                 teams,
                 events,
                 env,
+                project,
                 why,
             } => {
                 let value = json!(build!(Webhook {
@@ -108,7 +112,8 @@ impl WebhookVerb {
                     slack,
                     teams,
                     events,
-                    environments: env
+                    environments: env,
+                    projects: project
                 }));
                 put_with_new_secret(context, &key, value, Expected::Absent, &why).await
             }

@@ -1,13 +1,14 @@
 //! Writes the plan of `apply` or `sync`: now, or as a pending change.
 
-use pennon_client::api::{LiveReview, Preview};
-use pennon_evaluator::Code;
+use pennon_client::api::{LiveReview, Preview, SyncConflict};
+use pennon_evaluator::{Code, EnvironmentKey};
+use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::legacy::origin::APPLIED_REASON;
 use serde_json::json;
 
-use super::disables::{has_free_disables, is_swap, names, only_disables, switches, write_disables};
+use super::disables::{names, only_disables, switches, write_disables};
 use super::plan::Plan;
-use super::{SETTLE, print_markdown, records, requests};
+use super::{SETTLE, print_markdown, records, requests, sync};
 use crate::commands::change_sets::Posted;
 use crate::commands::live::LiveArgs;
 use crate::commands::write::submit::{Outcome, Proposal, Question, Submission, Submitted, submit};
@@ -24,8 +25,8 @@ pub(super) type Planned = (Plan, Option<Conflict>);
 
 /// Why a plan cannot be written.
 pub(super) enum Conflict {
-    /// The refusal of a run that writes nothing.
-    Whole(Failure),
+    /// Those of `sync`.
+    Whole(Vec<SyncConflict>),
     /// `apply` would overwrite manual changes or kill switches.
     Overwrite {
         /// The plan that keeps them. Only there is a file's own disable told from a file that is out of date.
@@ -46,6 +47,10 @@ pub(super) struct Run<'a, F> {
     is_reviewed: bool,
     /// The write of the disables that did not wait for the rest.
     disabled: Option<Posted>,
+    /// Whether new plans leave out the approval settings, which a last change set writes.
+    postpones_approval: bool,
+    /// Whether a disable waits in the run's request for an approval.
+    pub(super) has_requested_disables: bool,
 }
 
 impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
@@ -57,6 +62,8 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
             plan: Plan::default(),
             is_reviewed: false,
             disabled: None,
+            postpones_approval: false,
+            has_requested_disables: false,
         }
     }
 
@@ -67,12 +74,44 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         args: &WriteArgs,
     ) -> Result<(), Failure> {
         let args = args.beginning(APPLIED_REASON);
-        let conflict = self.make_plan(context, &args).await?;
+        let mut conflict = self.make_plan(context, &args).await?;
+        if args.is_dry_run() && self.live.is_gate() && !self.plan.tried_before.is_empty() {
+            let names = names(self.plan.tried_before.iter());
+            context.terminal.note(format!(
+                "note: the gate leaves out the edits of earlier runs, which still wait: {names}"
+            ));
+        }
         let writes_nothing = self.plan.is_empty() || args.is_dry_run();
+        let can_write = !args.is_dry_run() && (args.yes || is_interactive());
+        if can_write
+            && self
+                .disable_first(context, &args, conflict.as_ref())
+                .await?
+        {
+            let planned = (self.make_plan)().await;
+            (self.plan, conflict) = planned.map_err(|failure| self.with_disables(failure))?;
+            let rest = names(self.plan.differences.iter().map(|one| &one.object));
+            if !rest.is_empty() {
+                context.terminal.note(format!("still to apply: {rest}"));
+            }
+        }
         let submitted = match conflict {
-            Some(conflict) => Err(self.refuse(context, &args, conflict).await),
-            None => self.submit(context, &args).await,
+            Some(conflict) => Err(self.refusal(conflict)),
+            None => self.submit_all(context, &args).await,
         };
+        let is_unapplied = match &submitted {
+            Ok(submitted) => {
+                matches!(&submitted.outcome, Outcome::Written(one) if one.pending.is_some())
+            }
+            // Without --yes, it may be the user who has declined.
+            Err(_) => args.yes,
+        };
+        self.has_requested_disables =
+            is_unapplied && !args.is_scheduled() && self.waiting_disables().is_some();
+        if can_write && is_unapplied {
+            // Without these records, a later disable only waits as it would in a swap, and says so.
+            drop(records::seed(context, &self.plan.tried).await);
+        }
         let (review, failure) = match &submitted {
             Ok(submitted) => (Some(&submitted.review), None),
             Err(failure) => (failure.review(), Some(failure)),
@@ -85,6 +124,21 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         // In JSON the plan comes last, because it lists the cancellations.
         if !context.terminal.is_table() && writes_nothing {
             self.plan.show(&context.terminal, &review)?;
+        }
+        // The check of a pull request must not keep a disable from its merge.
+        if let Some(failure) = failure
+            && args.is_dry_run()
+            && self.plan.has_only_new_disables
+            && !only_disables(&self.plan)
+        {
+            context
+                .terminal
+                .note(failure.text_as("earlier commits cannot be applied"));
+            let names = names(self.plan.disables.iter());
+            context
+                .terminal
+                .note(format!("This would still turn off at once: {names}."));
+            return Ok(());
         }
         match submitted
             .map_err(|failure| self.with_disables(failure))?
@@ -107,6 +161,9 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
     ) -> Result<Option<Conflict>, Failure> {
         let (plan, conflict) = (self.make_plan)().await?;
         self.plan = plan;
+        if self.postpones_approval {
+            self.plan.postpone_approval();
+        }
         // Also what is not asked about is in the log of whoever did it.
         if context.terminal.is_table() && !self.is_markdown {
             self.plan.show(&context.terminal, &Review::default())?;
@@ -116,25 +173,53 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         Ok(conflict)
     }
 
-    /// Writes the disables that need not wait for a conflict, and returns the failure of the run.
-    async fn refuse(
+    /// Writes the disables that the rest would hold up. Returns whether it did.
+    async fn disable_first(
         &mut self,
         context: &CliContext,
         args: &WriteArgs,
-        conflict: Conflict,
-    ) -> Failure {
-        let (mut merged, refusal) = match conflict {
-            Conflict::Whole(failure) => return failure,
-            Conflict::Overwrite { merged, refusal } => (merged, refusal),
+        conflict: Option<&Conflict>,
+    ) -> Result<bool, Failure> {
+        let plan = match conflict {
+            Some(Conflict::Overwrite { merged, .. }) => merged,
+            _ => &self.plan,
         };
-        let can_agree = args.yes || is_interactive();
-        if can_agree && has_free_disables(context, args, &merged).await {
-            match write_disables(context, args, &mut merged).await {
-                Ok(posted) => self.disabled = posted,
-                Err(failure) => return failure,
-            }
+        if args.is_scheduled() || plan.disables.is_empty() {
+            return Ok(false);
         }
-        refusal(&self.plan, self.not_applied())
+        if conflict.is_none() && (only_disables(plan) || !self.may_wait(context, args).await) {
+            return Ok(false);
+        }
+        self.disabled = write_disables(context, args, plan).await?;
+        Ok(self.disabled.is_some())
+    }
+
+    /// Whether the plan may be refused or delayed. Otherwise it stays one change set, which one undo takes back.
+    async fn may_wait(&self, context: &CliContext, args: &WriteArgs) -> bool {
+        let plan = &self.plan;
+        let sets = plan.change_sets();
+        let is_always_requested = args.request_approval && plan.directory.is_none();
+        if self.live.is_gate()
+            || is_always_requested
+            || !plan.conflicts().is_empty()
+            || !sets.is_atomic()
+        {
+            return true;
+        }
+        // If the rest is invalid, its own review says so after the disables.
+        let Ok(preview) = sets.preview(context, false).await else {
+            return true;
+        };
+        args.unrequested().lacks_approval(&preview)
+            || preview.allowed != Some(true)
+            || args.check_losses(&preview).is_err()
+    }
+
+    fn refusal(&self, conflict: Conflict) -> Failure {
+        match conflict {
+            Conflict::Whole(conflicts) => sync::refusal(&conflicts, self.not_applied()),
+            Conflict::Overwrite { refusal, .. } => refusal(&self.plan, self.not_applied()),
+        }
     }
 
     fn not_applied(&self) -> &'static str {
@@ -144,18 +229,33 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         }
     }
 
+    /// If the plan needs several change sets, its approval settings follow the others.
+    async fn submit_all(
+        &mut self,
+        context: &CliContext,
+        args: &WriteArgs,
+    ) -> Result<Submitted<Posted>, Failure> {
+        let is_split = !args.is_dry_run() && !self.plan.change_sets().is_atomic();
+        if !is_split || !self.plan.postpone_approval() {
+            return self.submit(context, args).await;
+        }
+        self.postpones_approval = true;
+        let first = self.submit(context, args).await?;
+        self.postpones_approval = false;
+        let last = self.submit(context, &args.agreed()).await;
+        let hint = "The objects were created, but the approval settings are missing. Run it again.";
+        let last = last.map_err(|failure| failure.for_good().hint(hint))?;
+        Ok(match last.outcome {
+            Outcome::Written(_) => last,
+            _ => first,
+        })
+    }
+
     async fn submit(
         &mut self,
         context: &CliContext,
         args: &WriteArgs,
     ) -> Result<Submitted<Posted>, Failure> {
-        if self.should_disable_first(context, args).await {
-            self.disabled = write_disables(context, args, &mut self.plan).await?;
-            let rest = names(self.plan.differences.iter().map(|one| &one.object));
-            if !rest.is_empty() {
-                context.terminal.note(format!("still to apply: {rest}"));
-            }
-        }
         let live = self.live;
         let submitted = submit(context, args, live, self).await?;
         match submitted.outcome {
@@ -170,24 +270,6 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
             Outcome::Written(_) | Outcome::Pending(_) => {}
         }
         Ok(submitted)
-    }
-
-    /// Whether the plan of `apply` has disables that its other writes would hold up, and that make sense without them.
-    async fn should_disable_first(&self, context: &CliContext, args: &WriteArgs) -> bool {
-        let plan = &self.plan;
-        let is_now = !args.is_dry_run() && !args.is_scheduled();
-        if plan.directory.is_some() || !is_now || switches(plan).is_empty() || only_disables(plan) {
-            return false;
-        }
-        // If the rest is invalid, its own review says so after the disables.
-        let Ok(preview) = plan.change_sets().preview(context, false).await else {
-            return !is_swap(plan, &Preview::default());
-        };
-        let may_wait = self.live.is_gate()
-            || args.request_approval
-            || args.lacks_approval(&preview)
-            || !plan.conflicts().is_empty();
-        may_wait && !is_swap(plan, &preview)
     }
 
     /// Says in a failure what became of the disables.
@@ -209,12 +291,13 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
     }
 
     fn waiting_disables(&self) -> Option<String> {
-        let switches = switches(&self.plan);
+        let mut switches = switches(&self.plan);
+        switches.retain(|policy, _| !self.plan.disables.contains(policy));
         if switches.is_empty() || only_disables(&self.plan) {
             return None;
         }
         Some(format!(
-            "These disables wait for the rest: {}. In an emergency, use pennon flag disable.",
+            "These disables wait for the rest: {}. They came with an edit that gives users another flag or off value. In an emergency, use pennon flag disable.",
             names(switches.keys())
         ))
     }
@@ -222,10 +305,7 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
     /// Refuses a plan that cannot be written whole.
     fn check_whole(&self) -> Result<(), Failure> {
         let plan = &self.plan;
-        if plan.directory.is_some() && !plan.change_sets().is_atomic() {
-            let text = "sync writes only one change set; split the commit";
-            return Err(Failure::usage(text));
-        }
+        plan.check_size()?;
         if plan.conflicts().is_empty() {
             return Ok(());
         }
@@ -234,6 +314,12 @@ impl<'a, F: AsyncFn() -> Result<Planned, Failure>> Run<'a, F> {
         let conflicts = plan.conflicts().iter().take(SHOWN_MAX);
         let failure = conflicts.fold(Failure::new(Exit::Conflict, text), Failure::hint);
         Err(failure.hint(SETTLE))
+    }
+
+    /// A plan that the node could not review is requested, if it can be.
+    fn needs_request(&self, preview: &Preview) -> bool {
+        let is_requestable = || self.plan.change_sets().is_atomic();
+        preview.needs_approval.unwrap_or_else(is_requestable)
     }
 
     /// Records the files that change no object.
@@ -296,7 +382,7 @@ impl<F: AsyncFn() -> Result<Planned, Failure>> Submission for Run<'_, F> {
         if std::mem::replace(&mut self.is_reviewed, true)
             && let Some(conflict) = self.make_plan(context, args).await?
         {
-            return Err(self.refuse(context, args, conflict).await);
+            return Err(self.refusal(conflict));
         }
         self.check_whole()?;
         let plan = &self.plan;
@@ -305,7 +391,14 @@ impl<F: AsyncFn() -> Result<Planned, Failure>> Submission for Run<'_, F> {
         // Disables alone wait for no review.
         let mut preview = Preview::default();
         if args.is_dry_run() || !only_disables(plan) {
-            let reviewed = sets.review(context, args).await;
+            // Several change sets cannot be requested, so they go ahead only if they need no approval.
+            let is_optional = plan.directory.is_some() && !sets.is_atomic();
+            let args = if is_optional {
+                args.unrequested()
+            } else {
+                args.clone()
+            };
+            let reviewed = sets.review(context, &args).await;
             preview = reviewed.map_err(|failure| plan.explained(failure))?;
         }
         preview.only_stops = only_disables(plan).then_some(true);
@@ -323,7 +416,20 @@ impl<F: AsyncFn() -> Result<Planned, Failure>> Submission for Run<'_, F> {
     ) -> Result<LiveReview, Failure> {
         let sets = self.plan.change_sets();
         let counted = sets.count_reads(context, args, preview).await;
-        counted.map_err(|failure| self.plan.explained(failure))
+        let mut counted = counted.map_err(|failure| self.plan.explained(failure))?;
+        // A pull request must not fail for a commit that is merged already, and waits for its approval.
+        if args.is_dry_run() {
+            for environment in &mut counted.environments {
+                let Ok(key) = environment.environment.parse::<EnvironmentKey>() else {
+                    continue;
+                };
+                environment.flags.retain(|flag| {
+                    let policy = ObjectId::policy(key.clone(), flag.flag.as_str());
+                    !self.plan.tried_before.contains(&policy)
+                });
+            }
+        }
+        Ok(counted)
     }
 
     async fn write(
@@ -336,6 +442,8 @@ impl<F: AsyncFn() -> Result<Planned, Failure>> Submission for Run<'_, F> {
         let is_stop = review.preview.only_stops == Some(true) && !args.is_scheduled();
         let args = &if is_stop {
             args.unapproved()
+        } else if self.plan.directory.is_some() && !self.needs_request(&review.preview) {
+            args.unrequested()
         } else {
             args.clone()
         };

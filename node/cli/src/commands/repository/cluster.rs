@@ -11,6 +11,7 @@ use pennon_editing::edits::files::{Applier, Past};
 use pennon_editing::present::named;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::project_in;
 use pennon_raft_store::values::KillSwitch;
 
 use super::files::{Files, exported_kinds, object_of};
@@ -89,6 +90,44 @@ impl Cluster {
                     .environment()
                     .is_none_or(|key| key.as_str() != &*name),
             });
+        }
+    }
+
+    fn project_of(&self, object: &ObjectId) -> Option<String> {
+        let owner = match object.kind() {
+            Kind::Policy => object.sibling(Kind::Flag),
+            Kind::Flag | Kind::Segment => object.clone(),
+            _ => return None,
+        };
+        project_in(&self.objects.get(&owner)?.value)
+    }
+
+    /// Fails for a project that nothing has, which is probably mistyped.
+    pub(super) fn check_projects(&self, names: &[String]) -> Result<(), Failure> {
+        for name in names {
+            let mut projects = self.objects.keys().filter_map(|one| self.project_of(one));
+            if !projects.any(|project| project == *name) {
+                let text = format!("no flag or segment has project {name}");
+                return Err(Failure::new(Exit::NotFound, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets what has no file, and is in none of the directory's projects.
+    pub(super) fn leave_out_other_projects(&mut self, files: &Files) {
+        let projects = &files.exported.projects;
+        if projects.is_empty() {
+            return;
+        }
+        let others = self.objects.keys().filter(|object| {
+            let is_wanted = self
+                .project_of(object)
+                .is_some_and(|name| projects.contains(&name));
+            !is_wanted && !files.objects.contains_key(object)
+        });
+        for object in Vec::from_iter(others.cloned()) {
+            self.objects.remove(&object);
         }
     }
 

@@ -36,13 +36,26 @@ pub(super) async fn export_to(
     context: &CliContext,
     root: &Path,
     name: Option<String>,
+    projects: Option<Vec<String>>,
     force: bool,
 ) -> Result<(), Failure> {
     let mut files = Files::before_export(root)?;
     let mut cluster = Cluster::read(context, &files).await?;
     cluster.leave_out_previews(&files);
     cluster.spell_out_visibility();
-    let name = name.or(files.exported.name.clone());
+    if let Some(name) = name {
+        rename(context, &mut files.exported, name).await?;
+    }
+    let name = files.exported.name.clone();
+    if files.objects.is_empty() {
+        files.exported.first_name.clone_from(&name);
+    }
+    if let Some(mut projects) = projects {
+        projects.retain(|name| !name.is_empty());
+        cluster.check_projects(&projects)?;
+        files.exported.projects = projects;
+    }
+    cluster.leave_out_other_projects(&files);
     if !files.objects.is_empty() && records::has_any(context, mirror::NAME).await? {
         return report(
             context,
@@ -85,7 +98,7 @@ pub(super) async fn export_to(
         let (file, held) = (files.objects.get(object), cluster.objects.get(object));
         let fate = match (foreign, held) {
             (true, None) => (Step::Remove, Word::Nothing),
-            _ => fate(context, &cluster, name.as_deref(), object, file, force).await?,
+            _ => fate(context, &cluster, &files.exported, object, file, force).await?,
         };
         Ok::<_, Failure>((object.clone(), fate))
     });
@@ -110,15 +123,16 @@ pub(super) async fn export_to(
     );
     if !others.is_empty() {
         let count = counted(others.len(), "object");
+        let names = super::disables::names(others.iter().map(|(object, _)| *object));
         context.terminal.note(format!(
-            "note: left out, because other directories own them: {count}"
+            "note: left out, because other directories own them: {count} ({names})"
         ));
     }
     drop(cluster.objects);
     let from = Exported {
-        name,
         cluster: Some(cluster.id),
         is_unfinished: false,
+        ..files.exported.clone()
     };
     write(root, &files, &steps, &from)?;
     for (policy, record) in &cluster.kill_switches {
@@ -130,6 +144,24 @@ pub(super) async fn export_to(
         }
     }
     report(context, root, &steps, &words)
+}
+
+/// A directory that gets another name may be a copy for another team, so it takes over no records by itself.
+async fn rename(
+    context: &CliContext,
+    exported: &mut Exported,
+    name: String,
+) -> Result<(), Failure> {
+    if let Some(old) = exported.name.as_ref().filter(|old| **old != name)
+        && exported.former_name.name().is_none()
+        && records::has_any(context, old).await?
+    {
+        context.terminal.note(format!(
+            r#"note: if this renames {old}, add "was": "{old}" to pennon.json"#
+        ));
+    }
+    exported.name = Some(name);
+    Ok(())
 }
 
 fn of_another(root: &Path, known: &str, this: &str) -> Failure {
@@ -148,14 +180,14 @@ fn of_another(root: &Path, known: &str, this: &str) -> Failure {
 async fn fate(
     context: &CliContext,
     cluster: &Cluster,
-    name: Option<&str>,
+    exported: &Exported,
     object: &ObjectId,
     file: Option<&File>,
     force: bool,
 ) -> Result<(Step, Word), Failure> {
     let saved = |held: &Held| Step::Save(held.value.clone(), cluster.file_version(object, held));
     let past = async |file: &File| {
-        let applier = records::applier(context, cluster, name, object, file.version).await?;
+        let applier = records::applier(context, cluster, exported, object, file.version).await?;
         past_of(context, object, file.version, applier).await
     };
     let (file, held) = match (file, cluster.objects.get(object)) {
@@ -185,7 +217,10 @@ async fn fate(
         (false, true) => return Ok((Step::Stay, Word::Own)),
         (false, false) => {}
     }
-    let mut past = past(file).await?;
+    let flag = cluster.objects.get(&ObjectId::flag(object.key_arc()));
+    let off_variant =
+        flag.and_then(|flag| flag.value.value()["off_variant"].as_str().map(String::from));
+    let mut past = past(file).await?.with_off_variant(off_variant);
     // What came after it was read is for the next time.
     past.changes
         .retain(|change| change.version.get() <= held.version);

@@ -15,6 +15,8 @@
 //!
 //! Left out: comparing with a cluster.
 
+mod ignored;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::panic::resume_unwind;
@@ -30,7 +32,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::failure::{Exit, Failure};
-use crate::input::document::{EXPORTED_VERSION as VERSION, is_yaml, read_file, without_envelope};
+use crate::input::document::{
+    EXPORTED_VERSION as VERSION, SCHEMA, is_yaml, read_file, without_envelope,
+};
 use crate::output::replacement::Replacement;
 use crate::output::terminal::pretty;
 use pennon_editing::compact::Compact;
@@ -51,9 +55,34 @@ const NAME_LEN_MAX: usize = 255;
 pub(crate) struct Exported {
     /// The name under which `pennon sync` records the files.
     pub(crate) name: Option<String>,
+    /// Whether it continues a directory of another name.
+    pub(crate) former_name: FormerName,
+    /// The name under which an export has begun it. While it has that name, it continues no other directory.
+    pub(crate) first_name: Option<String>,
+    /// The projects that an export adds. Empty for everything.
+    pub(crate) projects: Vec<String>,
     /// Where the export came from.
     pub(crate) cluster: Option<String>,
     pub(crate) is_unfinished: bool,
+}
+
+/// The field `was` of `pennon.json`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FormerName {
+    #[default]
+    Unsaid,
+    /// It is null: the directory is new, even if another one has the same files.
+    None,
+    Was(String),
+}
+
+impl FormerName {
+    pub(crate) fn name(&self) -> Option<&str> {
+        match self {
+            Self::Was(name) => Some(name),
+            Self::Unsaid | Self::None => None,
+        }
+    }
 }
 
 /// A directory, read whole.
@@ -66,6 +95,8 @@ pub(crate) struct Files {
     folders: BTreeSet<(Kind, Option<EnvironmentKey>)>,
     /// The folders that `pennon.json` declares as the repository's own, also while they are empty.
     owned: Vec<String>,
+    /// What else is at the top of the directory, and is not read.
+    pub(super) ignored: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -89,10 +120,23 @@ pub(crate) enum Step {
 }
 
 impl Exported {
+    /// Whether it is known not to be another directory under a new name.
+    pub(super) fn is_original(&self) -> bool {
+        self.former_name == FormerName::None
+            || self.first_name.is_some() && self.first_name == self.name
+    }
+
     fn save(&self, root: &Path) -> Result<(), Failure> {
-        let mut said = json!({"name": self.name, "cluster": self.cluster});
+        let mut said =
+            json!({"name": self.name, "first_name": self.first_name, "cluster": self.cluster});
         if let Some(fields) = said.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
+        }
+        if self.former_name != FormerName::Unsaid {
+            said["was"] = json!(self.former_name.name());
+        }
+        if !self.projects.is_empty() {
+            said["projects"] = json!(self.projects);
         }
         if let owned @ [_, ..] = &read_owned(root)?[..] {
             said[OWNS] = json!(owned);
@@ -115,11 +159,21 @@ impl Exported {
                 .map_err(|_| invalid(&format!("{field:?} must be a string")))
         };
         let name = text("name")?;
-        if let Some(name) = &name {
+        let former_name = match text("was")? {
+            Some(name) => FormerName::Was(name),
+            None if said.get("was").is_some() => FormerName::None,
+            None => FormerName::Unsaid,
+        };
+        for name in name.as_deref().into_iter().chain(former_name.name()) {
             AppliedFile::check_name(name).map_err(|why| invalid(&why))?;
         }
+        let projects = Option::<Vec<String>>::deserialize(&said["projects"])
+            .map_err(|_| invalid("\"projects\" must be a list of names"))?;
         Ok(Exported {
             name,
+            former_name,
+            first_name: text("first_name")?,
+            projects: projects.unwrap_or_default(),
             cluster: text("cluster")?,
             is_unfinished: !said["unfinished"].is_null(),
         })
@@ -176,6 +230,7 @@ impl Files {
         let mut files = Files {
             exported: Exported::read(root)?,
             owned: read_owned(root)?,
+            ignored: ignored::find(root)?,
             follows_links,
             ..Files::default()
         };
@@ -494,9 +549,11 @@ fn fitted(name: &str, len_max: usize) -> String {
 
 /// The name of a JSON or YAML file without its extension.
 fn stem(name: &str) -> Option<&str> {
-    [".json", ".yaml", ".yml"]
-        .iter()
-        .find_map(|end| name.strip_suffix(end))
+    let (stem, extension) = name.rsplit_once('.')?;
+    let mut known = ["json", "yaml", "yml"].into_iter();
+    known
+        .any(|one| extension.eq_ignore_ascii_case(one))
+        .then_some(stem)
 }
 
 fn key_of(name: &str) -> Option<String> {
@@ -538,12 +595,7 @@ fn names(root: &Path, within: &Path, follows_links: bool) -> Result<Vec<String>,
         let name = entry.file_name().to_string_lossy().into_owned();
         let file_type = entry.file_type().map_err(unreadable)?;
         let is_folder = file_type.is_dir();
-        let is_extra = !is_folder
-            && ([".md", ".orig", ".bak", "#"]
-                .iter()
-                .any(|end| name.ends_with(end))
-                || ["Thumbs.db", "desktop.ini"].contains(&&*name));
-        if name.starts_with('.') || name.ends_with('~') || is_extra {
+        if name.starts_with('.') || name.ends_with('~') || !is_folder && is_for_people(&name) {
             continue;
         }
         if file_type.is_symlink() && !follows_links {
@@ -564,6 +616,13 @@ fn names(root: &Path, within: &Path, follows_links: bool) -> Result<Vec<String>,
     Ok(names)
 }
 
+fn is_for_people(file: &str) -> bool {
+    let name = file.to_ascii_lowercase();
+    let mut endings = [".md", ".orig", ".bak", "#"].into_iter();
+    endings.any(|end| name.ends_with(end))
+        || ["thumbs.db", "desktop.ini", "codeowners", "owners"].contains(&&*name)
+}
+
 fn stranger(root: &Path, path: &Path, wanted: &str) -> Failure {
     let path = root.join(path);
     Failure::usage(format!("{} is not {wanted}", path.display()))
@@ -576,6 +635,13 @@ fn save(path: &Path, mut value: Value, version: u64) -> Result<(), Failure> {
     if let (Some(fields), 1..) = (value.as_object_mut(), version) {
         // Beside what matters most, `enabled`: of two changes to lines that touch each other git makes a conflict.
         fields.shift_insert(0, VERSION.to_owned(), version.into());
+    }
+    // A new file has none.
+    if let Some(fields) = value.as_object_mut()
+        && path.is_file()
+        && let Some(schema) = read_file(path)?.get(SCHEMA)
+    {
+        fields.shift_insert(0, SCHEMA.to_owned(), schema.clone());
     }
     let text = match is_yaml(path) {
         true => (pennon_client::read_text(path).ok())

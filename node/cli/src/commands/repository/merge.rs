@@ -15,7 +15,7 @@ use super::files::{File, Files};
 use super::plan::Plan;
 use crate::commands::change_sets::SINGLE_BYTES_MAX;
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::shown;
+use crate::output::terminal::{SHOWN_MAX, shown, some_of};
 use crate::remote::connection::CliContext;
 use crate::remote::documents::id_of;
 
@@ -39,6 +39,21 @@ pub(super) async fn under_shared_name(
     let files = Files::read(root)?.non_empty(root)?;
     if scope.prune {
         let cluster = context.admin.cluster().await?.cluster_id;
+        let projects = &files.exported.projects;
+        let is_covered = projects.is_empty()
+            || scope
+                .project
+                .as_ref()
+                .is_some_and(|name| projects.contains(name));
+        if !is_covered {
+            let text = format!(
+                "{} has only the projects {}",
+                root.display(),
+                projects.join(", ")
+            );
+            return Err(Failure::usage(text)
+                .hint("--prune would delete all others. Add --project, or use pennon sync."));
+        }
         if files.exported.cluster != Some(cluster) || files.exported.is_unfinished {
             let root = root.display();
             let text = format!("{root} is not a complete export of this cluster");
@@ -58,19 +73,11 @@ pub(super) async fn under_shared_name(
         manual_changes: Some(manual_changes.into()),
         folders: Some(files.claimed_folders().into_iter().collect())
     });
-    let mut merge = Merge::new(context, &files, options);
     let mut plan = Plan::default();
     let mut unowned = Vec::new();
-    let mut parts = vec![Keys::default()];
-    while let Some(keys) = parts.pop() {
-        match merge.part(keys).await? {
-            Merged::Planned(mut planned) => {
-                print_notes(context, &planned);
-                unowned.extend(planned.unowned.take().unwrap_or_default());
-                plan.add(&files, *planned)?;
-            }
-            Merged::Split([first, second]) => parts.extend([second, first]),
-        }
+    for mut planned in Merge::new(context, &files, options).run().await? {
+        unowned.extend(planned.unowned.take().unwrap_or_default());
+        plan.add(&files, planned)?;
     }
     if let Some(project) = &scope.project
         && plan.files.is_empty()
@@ -84,12 +91,6 @@ pub(super) async fn under_shared_name(
     plan.note_unowned(&unowned)?;
     plan.prunes = scope.prune;
     Ok(plan)
-}
-
-pub(super) fn print_notes(context: &CliContext, planned: &SyncPlan) {
-    for note in &planned.notes {
-        context.terminal.note(shown(&format!("note: {note}")));
-    }
 }
 
 /// A range of keys. A flag and its policies have the same key, so they are always merged together.
@@ -124,14 +125,25 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Merges all files at one version.
-    pub(super) async fn whole(mut self) -> Result<SyncPlan, Failure> {
-        for _ in 0..REQUESTS_MAX {
-            if let Some(planned) = self.send(&self.request(Keys::default())).await? {
-                return Ok(planned);
+    /// Merges the files in as few parts as possible, and prints the notes.
+    pub(super) async fn run(mut self) -> Result<Vec<SyncPlan>, Failure> {
+        let mut plans = Vec::new();
+        let mut parts = vec![Keys::default()];
+        while let Some(keys) = parts.pop() {
+            match self.part(keys).await? {
+                Merged::Planned(planned) => plans.push(*planned),
+                Merged::Split([first, second]) => parts.extend([second, first]),
             }
         }
-        Err(kept_changing())
+        let terminal = &self.context.terminal;
+        if !self.files.ignored.is_empty() {
+            let names = some_of(&self.files.ignored, SHOWN_MAX);
+            terminal.note(shown(&format!("note: not read: {names}")));
+        }
+        for note in plans.iter().flat_map(|planned| &planned.notes) {
+            terminal.note(shown(&format!("note: {note}")));
+        }
+        Ok(plans)
     }
 
     /// Merges the files in a range, unless they have to be split.
@@ -176,7 +188,11 @@ impl<'a> Merge<'a> {
         })
     }
 
+    /// A named directory stays whole as long as the node accepts it, because its files can depend on each other.
     fn exceeds_one_change_set(&self, keys: Keys<'a>) -> bool {
+        if self.options.directory != AppliedFile::SHARED {
+            return false;
+        }
         let (mut count, mut bytes) = (0, 0);
         for (object, file) in self.files_in(keys) {
             if self.wanted.contains(object) {

@@ -29,7 +29,7 @@ pub(super) const NAME: &str = "pennon.dev";
 const DEPTH_MAX: usize = 8;
 
 /// The settings of an environment that protect a shared cluster.
-const SAFEGUARDS: [&str; 2] = ["protected", "require_approval"];
+const SAFEGUARDS: [&str; 3] = ["protected", "require_approval", "require_approval_for"];
 
 /// When each file was last saved, and its size. The paths are within the directory.
 #[derive(Default, PartialEq)]

@@ -12,14 +12,15 @@ use pennon_editing::compact::Compact;
 use pennon_editing::edits::files::sync::folder_of;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Kind, ObjectId};
-use serde_json::Value;
+use pennon_raft_store::machine::Gate;
+use serde_json::{Value, json};
 
 use super::cluster::Held;
 use super::files::Files;
 use super::records;
 use crate::commands::change_sets::{ChangeSets, RecordChanges, Write};
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::{SHOWN_MAX, some_of};
+use crate::output::terminal::{SHOWN_MAX, counted, some_of};
 use crate::remote::documents::id_of;
 
 /// Everything that differs.
@@ -27,6 +28,7 @@ use crate::remote::documents::id_of;
 pub(super) struct Plan {
     /// The name of the directory, for `sync`.
     pub(super) directory: Option<String>,
+    pub(super) former_name: Option<String>,
     /// What was changed by hand comes first.
     pub(super) differences: Vec<Difference>,
     same: usize,
@@ -45,6 +47,16 @@ pub(super) struct Plan {
     /// The objects that the files cover.
     pub(super) files: BTreeSet<ObjectId>,
     pub(super) records: RecordChanges,
+    /// The policies that are turned off, and need not wait for the other writes.
+    pub(super) disables: BTreeSet<ObjectId>,
+    /// What to record if only those are written.
+    pub(super) disable_records: RecordChanges,
+    /// What to record if the writes are refused or wait.
+    pub(super) tried: RecordChanges,
+    /// The policies that only the waiting edits of earlier runs affect.
+    pub(super) tried_before: BTreeSet<ObjectId>,
+    /// Whether `disables` are the only edits that no earlier run has tried.
+    pub(super) has_only_new_disables: bool,
     /// Whether a missing file means that its object is not wanted.
     pub(super) prunes: bool,
     /// Whether it is limited to one project.
@@ -72,12 +84,22 @@ impl Plan {
         self.without_file.extend(ids(&planned.without_file)?);
         self.kept.extend(planned.kept);
         self.left.extend(planned.left.unwrap_or_default());
+        self.has_only_new_disables = self.base.is_none() && planned.only_new_disables == Some(true);
         // The first part is the oldest, and a later kill switch may concern it.
         self.base = Some(
             self.base
                 .map_or(planned.base, |base| base.min(planned.base)),
         );
         self.records.extend(records::by_object(planned.records)?);
+        self.disables
+            .extend(ids(&planned.disables.unwrap_or_default())?);
+        self.disable_records.extend(records::by_object(
+            planned.disable_records.unwrap_or_default(),
+        )?);
+        self.tried
+            .extend(records::by_object(planned.tried.unwrap_or_default())?);
+        self.tried_before
+            .extend(ids(&planned.tried_before.unwrap_or_default())?);
         match &planned.selected {
             Some(selected) => self.files.extend(ids(selected)?),
             None if self.files.is_empty() => self.files.extend(files.objects.keys().cloned()),
@@ -90,6 +112,18 @@ impl Plan {
         }
         for one in planned.objects {
             let object = id_of(&one.object)?;
+            // Each part of a large directory implies the environments of its files.
+            if object.kind() == Kind::Environment
+                && let Some(known) = self
+                    .differences
+                    .iter_mut()
+                    .find(|known| known.object == object)
+            {
+                if one.after != Some(json!({})) {
+                    known.then = one.after.map(Compact::from);
+                }
+                continue;
+            }
             let now = one.version.zip(one.before).map(|(version, value)| Held {
                 version: version.get(),
                 value: value.into(),
@@ -180,6 +214,60 @@ impl Plan {
         }
     }
 
+    /// Takes new approval settings out of the plan, so that they cannot refuse its later change sets. The next plan has
+    /// them again. Returns whether there were any.
+    pub(super) fn postpone_approval(&mut self) -> bool {
+        let mut has_any = false;
+        for one in &mut self.differences {
+            if one.object.kind() != Kind::Environment {
+                continue;
+            }
+            let [now, Some(mut then)] = one.values() else {
+                continue;
+            };
+            if Gate::of(&then).is_none() || now.as_ref().and_then(Gate::of).is_some() {
+                continue;
+            }
+            if let Some(fields) = then.as_object_mut() {
+                fields.retain(|name, _| !Gate::FIELDS.contains(&name.as_str()));
+            }
+            has_any = true;
+            // An earlier run has created it. Its file must not count as applied.
+            if now.as_ref() == Some(&then) {
+                self.records.remove(&one.object);
+                one.then = one.now.as_ref().map(|held| held.value.clone());
+            } else {
+                one.then = Some(then.into());
+            }
+        }
+        self.differences.retain(Difference::is_some);
+        has_any
+    }
+
+    /// Refuses a plan of `sync` that needs several change sets, unless clients can lose nothing between them.
+    pub(super) fn check_size(&self) -> Result<(), Failure> {
+        let edits = self.differences.iter().filter(|one| one.now.is_some());
+        let edits = Vec::from_iter(edits.map(|one| one.object.to_string()));
+        if self.directory.is_none() || edits.is_empty() {
+            return Ok(());
+        }
+        let sets = self.change_sets();
+        if sets.is_atomic() {
+            return Ok(());
+        }
+        let text = format!(
+            "{}, and only a run that just creates objects may use several",
+            sets.excess()
+        );
+        let names = some_of(&edits, SHOWN_MAX);
+        Err(Failure::usage(text)
+            .hint(format!(
+                "It changes or deletes {}: {names}.",
+                counted(edits.len(), "object")
+            ))
+            .hint("Split the commit, or run sync for one --project at a time."))
+    }
+
     pub(super) fn change_sets(&self) -> ChangeSets<'_> {
         ChangeSets::new(self.differences.iter().map(Difference::write).collect())
             .of_files(&self.records)
@@ -212,6 +300,11 @@ pub(super) fn with_paths(mut failure: Failure, writes: &[(&ObjectId, Option<Path
     let mut dependents = writes.iter().filter(|(object, _)| needs_it(object));
     if let Some(path) = dependents.find_map(|(_, path)| path.as_ref()) {
         failure = failure.hint(format!("{} needs it.", path.display()));
+        if missing["kind"] == "environment" {
+            failure = failure.hint(
+                "Correct the folder's name, or add an environment.json with {} to create it.",
+            );
+        }
     }
     failure.with_places(|pointer| {
         let pointer = pointer.strip_prefix('/')?;

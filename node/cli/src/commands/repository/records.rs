@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::files::Files;
+use super::files::{Exported, Files};
 use crate::commands::change_sets::RecordChanges;
 use crate::failure::Failure;
 use crate::remote::connection::{CliContext, objects};
@@ -77,7 +77,8 @@ pub(super) async fn owned_without_file(
         each(context, None, |directory, object, record| {
             let is_missing = cluster.objects.contains_key(&object) && lacks_file(&object);
             if is_missing && record.owns() && directory != AppliedFile::SHARED {
-                *owned.entry(object).or_default() |= directory == name;
+                *owned.entry(object).or_default() |=
+                    directory == name || Some(directory) == files.exported.former_name.name();
             }
             true
         })
@@ -103,17 +104,19 @@ async fn find(
     object: &ObjectId,
 ) -> Result<Option<AppliedFile>, Failure> {
     let found = context.find(&named(&AppliedFile::id(name, object))).await?;
-    found.map(|found| parsed(&found.value)).transpose()
+    let record = found.map(|found| parsed(&found.value)).transpose()?;
+    Ok(record.filter(|record| !record.is_placeholder))
 }
 
 /// What a directory, or else `apply`, said last about one object.
 pub(super) async fn applier(
     context: &CliContext,
     cluster: &Cluster,
-    directory: Option<&str>,
+    exported: &Exported,
     object: &ObjectId,
     version: u64,
 ) -> Result<Applier, Failure> {
+    let directory = exported.name.as_deref();
     let mut records = Records {
         directory,
         cluster: &cluster.id,
@@ -121,8 +124,13 @@ pub(super) async fn applier(
         version,
         own: find(context, directory.unwrap_or(AppliedFile::SHARED), object).await?,
         inherited: None,
+        was: None,
     };
-    if directory.is_some() && records.own.is_none() {
+    if let (None, Some(former)) = (&records.own, exported.former_name.name()) {
+        records.inherited = find(context, former, object).await?;
+        records.was = records.inherited.is_some().then_some(former);
+    }
+    if directory.is_some() && records.own.is_none() && records.inherited.is_none() {
         records.inherited = find(context, AppliedFile::SHARED, object).await?;
     }
     Ok(records.applier(cluster.objects.get(object).map(|held| &*held.value)))

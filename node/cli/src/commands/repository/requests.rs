@@ -31,7 +31,10 @@ pub(super) async fn replace(
             .unwrap_or_else(|| has_applied_reason(change.reason.as_deref()))
     };
     let open = pending::find(context, |change| {
-        change.state.is_open() && is_applied(change) && change.directory == plan.directory
+        let is_former = plan.former_name.is_some() && change.directory == plan.former_name;
+        change.state.is_open()
+            && is_applied(change)
+            && (change.directory == plan.directory || is_former)
     })
     .await?;
     if open.is_empty() {
@@ -57,6 +60,7 @@ pub(super) async fn replace(
                 .is_some_and(|one| has_same_result(write, one))
         };
         let is_identical = why.is_deferred()
+            && change.directory == plan.directory
             && change.state != PendingState::Suspended
             && change.at_ms == why.at_ms()
             && (change.needs_approval || !why.request_approval)

@@ -7,7 +7,7 @@ use pennon_client::api::{SyncConflict, SyncRequest};
 
 use super::apply::{Conflict, Planned, Run};
 use super::files::Files;
-use super::merge::{self, Merge};
+use super::merge::Merge;
 use super::plan::Plan;
 use super::{DirectoryArgs, check_markdown, without_review};
 use crate::commands::live::LiveArgs;
@@ -24,7 +24,8 @@ Examples:
   pennon sync -f flags --yes --reason \"$COMMIT\"     after a merge
 
 Applies what the files have changed since the last run, and keeps all other changes in the cluster.
-It writes all of that or nothing. If both have changed the same part, it exits with 4.
+It writes all of that or nothing, except that a disable waits for nothing but a swap, and then exits with 7.
+If both have changed the same part, it exits with 4. --request-approval requests only where that is needed.
 It leaves a file that would take a flag from a service or delete stored data, and then exits with 7.
 The directory needs a name, which pennon export --name writes.")]
 pub struct SyncCommand {
@@ -35,7 +36,7 @@ pub struct SyncCommand {
     #[arg(long)]
     prune: bool,
 
-    /// Only the flags, policies and segments of this project
+    /// Only the flags, policies and segments of this project; '' for all that is in none
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
 
@@ -59,6 +60,11 @@ pub async fn sync(command: SyncCommand, context: CliContext) -> Result<(), Failu
     let mut run = Run::new(make_plan, &command.live, command.markdown);
     run.run(&context, &command.why).await?;
     let plan = run.plan;
+    if run.has_requested_disables {
+        // Whoever has committed a disable must not take a green job for its effect.
+        let text = "the request is pending, and its flags stay on until it is approved";
+        return Err(Failure::new(Exit::CheckFailed, text));
+    }
     if plan.left.is_empty() {
         return Ok(());
     }
@@ -77,21 +83,30 @@ impl SyncCommand {
         let name = name_of(&files, root)?;
         let options = build!(SyncRequest {
             directory: name.into(),
+            was: files.exported.former_name.name().map(String::from),
             cluster: files.exported.cluster.clone(),
             prune: Some(self.prune),
             remove_in_use: self.why.remove_in_use.then_some(true),
             delete_data: self.why.delete_data.then_some(true),
             project: self.project.clone()
         });
-        let planned = Merge::new(context, &files, options).whole().await?;
-        merge::print_notes(context, &planned);
-        let conflict = refusal(&planned.conflicts)?;
         let mut plan = Plan::default();
         plan.directory = Some(name.into());
+        plan.former_name = options.was.clone();
         plan.prunes = self.prune;
         plan.cancelled = Some(Vec::new());
-        plan.add(&files, planned)?;
-        Ok((plan, conflict.map(Conflict::Whole)))
+        let mut conflicts = Vec::new();
+        for planned in Merge::new(context, &files, options).run().await? {
+            if let Some(other) = &planned.resembles
+                && !files.exported.is_original()
+            {
+                return Err(unconfirmed_rename(name, other));
+            }
+            conflicts.extend(planned.conflicts.iter().cloned());
+            plan.add(&files, planned)?;
+        }
+        let conflict = (!conflicts.is_empty()).then_some(Conflict::Whole(conflicts));
+        Ok((plan, conflict))
     }
 }
 
@@ -110,16 +125,26 @@ fn name_of<'a>(files: &'a Files, root: &Path) -> Result<&'a str, Failure> {
     })
 }
 
-fn refusal(conflicts: &[SyncConflict]) -> Result<Option<Failure>, Failure> {
+fn unconfirmed_rename(name: &str, other: &str) -> Failure {
     let text = format!(
-        "nothing was applied: {} with changes in the cluster",
-        counted(conflicts.len(), "conflict")
+        "nothing was applied: this is the first run of {name}, but {other} has synced most of its files"
     );
+    Failure::new(Exit::Conflict, text)
+        .hint(format!(r#"If {other} still exists, as after a split or a copy, add "was": null to pennon.json."#))
+        .hint(format!(r#"If this is its new name, add "was": "{other}". With --prune, that deletes what {other} had and this lacks."#))
+}
+
+/// `outcome` says what was not applied.
+pub(super) fn refusal(conflicts: &[SyncConflict], outcome: &str) -> Failure {
+    let count = counted(conflicts.len(), "conflict");
+    let text = format!("{outcome}: {count} with changes in the cluster");
     let mut failure = Failure::new(Exit::Conflict, text);
     for one in conflicts {
-        failure = failure
-            .hint(format!("{}: {}", id_of(&one.object)?, one.text))
-            .hint(format!("  {}", one.remedy));
+        failure = match id_of(&one.object) {
+            Ok(object) => failure.hint(format!("{object}: {}", one.text)),
+            Err(unknown) => return unknown,
+        };
+        failure = failure.hint(format!("  {}", one.remedy));
     }
-    Ok((!conflicts.is_empty()).then_some(failure))
+    failure
 }

@@ -19,6 +19,8 @@ pub struct Past {
     /// If only hashes of that value are retained: the version, and the fingerprints of the object.
     pub began_like: Option<(u64, Vec<u32>)>,
     pub applier: Applier,
+    /// Of a policy's flag. A rule that serves it is a block.
+    pub off_variant: Option<String>,
 }
 
 impl Past {
@@ -26,6 +28,14 @@ impl Past {
         Self {
             applier,
             ..Self::default()
+        }
+    }
+
+    #[must_use]
+    pub fn with_off_variant(self, off_variant: Option<String>) -> Self {
+        Self {
+            off_variant,
+            ..self
         }
     }
 

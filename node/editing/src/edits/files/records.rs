@@ -13,7 +13,9 @@ use crate::present::named;
 pub struct Applier {
     /// `None` for `apply`.
     pub(super) directory: Option<String>,
-    /// Whether the directory has a record under its own name. Until then, it continues what `apply` began.
+    /// The directory's former name.
+    was: Option<String>,
+    /// Whether the directory has a record under its own or its former name. Until then, it continues what `apply` began.
     is_established: bool,
     /// The recorded value; null if the file was removed.
     pub(super) said: Option<Value>,
@@ -28,7 +30,7 @@ impl Applier {
             && match (&self.directory, &line.origin.directory) {
                 (None, _) => true,
                 (Some(_), None) => !self.is_established,
-                (Some(own), Some(other)) => own == other,
+                (Some(own), Some(other)) => own == other || self.was.as_ref() == Some(other),
             }
     }
 
@@ -71,13 +73,21 @@ pub struct Records<'a> {
     /// The version of this cluster that the file names, or 0.
     pub version: u64,
     pub own: Option<AppliedFile>,
-    /// That of `apply`, which a named directory takes over.
+    /// That of the directory's former name, or else of `apply`, which a named directory takes over.
     pub inherited: Option<AppliedFile>,
+    /// The former name, if the inherited record has it.
+    pub was: Option<&'a str>,
 }
 
 impl Records<'_> {
     pub(super) fn record(&self) -> Option<&AppliedFile> {
         self.own.as_ref().or(self.inherited.as_ref())
+    }
+
+    /// The record that the directory has made itself, under either name.
+    pub(super) fn established(&self) -> Option<&AppliedFile> {
+        self.record()
+            .filter(|_| self.own.is_some() || self.was.is_some())
     }
 
     /// The highest version of this cluster that the file has named in earlier runs.
@@ -93,7 +103,8 @@ impl Records<'_> {
         let parsed = |text: Option<&str>| text.and_then(|text| serde_json::from_str(text).ok());
         Applier {
             directory: self.directory.map(String::from),
-            is_established: self.own.is_some(),
+            was: self.was.map(String::from),
+            is_established: self.established().is_some(),
             said: self
                 .record()
                 .map(|one| match one.is_released && current.is_none() {
@@ -123,7 +134,7 @@ impl Records<'_> {
             Some(file) => record.set_text(file, written.unwrap_or(current.map(|one| one.1))),
             None if written.is_none() && current.is_some() => {
                 record.is_released = true;
-                record.value = self.own.as_ref().and_then(|own| own.value.clone());
+                record.value = self.established().and_then(|own| own.value.clone());
             }
             None => record.is_removed = true,
         }
@@ -141,7 +152,7 @@ impl Records<'_> {
         let taken = self
             .inherited
             .as_ref()
-            .map(|_| change(AppliedFile::SHARED, None));
+            .map(|_| change(self.was.unwrap_or(AppliedFile::SHARED), None));
         put.into_iter().chain(taken).collect()
     }
 }

@@ -3,6 +3,8 @@
 //! "Flags in git" in `docs/reference/guarantees.md` has the laws that this must keep. `shared.rs` has what differs
 //! for `apply` and `diff`, whose directories share one name.
 
+mod disables;
+mod renames;
 mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +20,7 @@ use pennon_raft_store::values::AppliedFile;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
+pub use self::disables::add_disables;
 use self::shared::Shared;
 pub use self::shared::folder_of;
 use super::{Applier, Cause, Kept, Merged, Past, Records, means_same, project_of, spare};
@@ -82,6 +85,8 @@ struct Planner<'a> {
     caller: &'a Caller,
     /// `None` for the shared name.
     directory: Option<&'a str>,
+    /// The directory's former name.
+    was: Option<&'a str>,
     cluster: String,
     /// Whether the files were exported from another cluster.
     is_foreign: bool,
@@ -111,6 +116,7 @@ pub fn plan(
         view,
         caller,
         directory: shared.is_none().then_some(&request.directory),
+        was: renames::former_name(request)?,
         is_foreign: request.cluster.as_ref().is_some_and(|id| *id != cluster),
         cluster,
         read_past,
@@ -125,11 +131,12 @@ pub fn plan(
     if let Some(shared) = shared {
         return planner.plan_shared(&shared);
     }
-    planner.add_removed_files(&request.directory);
+    planner.add_removed_files(request);
     match &request.project {
         Some(project) => {
             planner.select(project);
-            if planner.files.is_empty() {
+            let is_whole = request.keys_from.is_none() && request.keys_before.is_none();
+            if planner.files.is_empty() && is_whole {
                 return Err(invalid(format!(
                     "no flag or segment in the files has project {project}"
                 )));
@@ -140,7 +147,15 @@ pub fn plan(
     planner.merge(request.prune == Some(true))?;
     planner.spare_kill_switches();
     planner.leave(left);
-    Ok(planner.finish())
+    planner.note_resemblance(request);
+    Ok(planner.finish(request))
+}
+
+/// Whether a key is in the part of the directory that a request has.
+fn has_key(request: &api::SyncRequest, key: &str) -> bool {
+    let from = request.keys_from.as_deref();
+    let before = request.keys_before.as_deref();
+    from.is_none_or(|from| key >= from) && before.is_none_or(|before| key < before)
 }
 
 /// The ids of the rules that a file and the cluster have differently, to end the sentence about their conflict.
@@ -184,8 +199,12 @@ fn object_of(name: &api::ObjectName) -> Result<ObjectId, EditError> {
 impl Planner<'_> {
     fn records<'s>(&'s self, object: &'s ObjectId, version: u64) -> Records<'s> {
         let shared = self.view.applied_file(AppliedFile::SHARED, object);
+        let former = self
+            .was
+            .and_then(|name| self.view.applied_file(name, object));
+        let was = self.was.filter(|_| former.is_some());
         let (own, inherited) = match self.directory {
-            Some(name) => (self.view.applied_file(name, object), shared),
+            Some(name) => (self.view.applied_file(name, object), former.or(shared)),
             None => {
                 // The export of another cluster does not continue the files that were exported from this one.
                 let is_continued = |record: &AppliedFile| {
@@ -201,6 +220,7 @@ impl Planner<'_> {
             version,
             own,
             inherited,
+            was,
         }
     }
 
@@ -259,13 +279,16 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn add_removed_files(&mut self, directory: &str) {
-        for object in self.view.applied_by(directory) {
-            if self.files.contains_key(&object) || !self.caller.may_see(&object) {
+    fn add_removed_files(&mut self, request: &api::SyncRequest) {
+        let view = self.view;
+        let names = self.directory.into_iter().chain(self.was);
+        for object in names.flat_map(|name| view.applied_by(name)) {
+            let is_missing = has_key(request, object.key()) && !self.files.contains_key(&object);
+            if !is_missing || !self.caller.may_see(&object) {
                 continue;
             }
             let records = self.records(&object, 0);
-            if records.own.as_ref().is_some_and(AppliedFile::owns) {
+            if records.established().is_some_and(AppliedFile::owns) {
                 // It knows the kill switches that its last version knew.
                 let version = records.recorded_version();
                 self.files.insert(object, File::removed(version));
@@ -277,9 +300,10 @@ impl Planner<'_> {
         let file = |object: &ObjectId| match &self.files.get(object)?.text {
             Some(text) => Some(text.to_string()),
             None => Some(
-                self.view
-                    .applied_file(self.directory?, object)?
-                    .value?
+                self.records(object, 0)
+                    .established()?
+                    .value
+                    .as_ref()?
                     .get()
                     .into(),
             ),
@@ -288,7 +312,8 @@ impl Planner<'_> {
         for (object, own) in &self.files {
             match project_of(object, |one| self.visible(one), file) {
                 Some(name) if name == project => continue,
-                None if own.text.is_some() && self.visible(object).is_none() => {
+                None if project.is_empty() => continue,
+                None if self.is_edited(object, own) => {
                     unowned.push(object.to_string());
                 }
                 _ => {}
@@ -302,13 +327,41 @@ impl Planner<'_> {
         if !unowned.is_empty() {
             let names = some_of(&unowned, NAMED_MAX);
             self.plan.notes.push(format!(
-                "left out, because it is new and in no project: {names}"
+                "left out, because it is in no project; --project '' selects it: {names}"
             ));
         }
     }
 
-    /// A hand-written or imported folder may have no file for its environment.
+    /// Whether a file differs from its object, and from what the directory said last.
+    fn is_edited(&self, object: &ObjectId, file: &File) -> bool {
+        let current = self.visible(object).cloned().map(Compact::from_text);
+        if file.text.is_none() || !file.differs(object, current.as_ref()) {
+            return false;
+        }
+        let said = self
+            .records(object, file.version)
+            .applier(current.as_deref())
+            .said;
+        said != file.text.as_ref().map(Compact::value)
+    }
+
+    /// Whether a run has recorded any file under this name.
+    fn has_records(&self, directory: &str) -> bool {
+        let mut objects = self.view.applied_by(directory);
+        objects.any(|object| self.view.applied_file(directory, &object).is_some())
+    }
+
+    /// A hand-written or imported folder may have no file for its environment. After the first run, a new folder without
+    /// one is more likely mistyped, and its edits would never reach the environment that they are for.
     fn imply_environments(&mut self) {
+        if self
+            .directory
+            .into_iter()
+            .chain(self.was)
+            .any(|name| self.has_records(name))
+        {
+            return;
+        }
         let written = self.files.iter().filter(|(_, file)| file.text.is_some());
         for key in BTreeSet::from_iter(written.filter_map(|(object, _)| object.environment())) {
             let object = ObjectId::environment_object(key.shared());
@@ -337,7 +390,7 @@ impl Planner<'_> {
             let mut differs = file.differs(&object, current.as_ref());
             if differs && file.text.is_none() {
                 let mut owners = self.view.owners(&object);
-                owners.retain(|name| Some(*name) != self.directory);
+                owners.retain(|name| Some(*name) != self.directory && Some(*name) != self.was);
                 if object.kind() == Kind::Environment {
                     self.plan.kept.push(format!(
                         "{object}: it has no file, but sync deletes no environment"
@@ -368,6 +421,7 @@ impl Planner<'_> {
                         false => (self.read_past)(&object, file.version, applier)
                             .map_err(EditError::History)?,
                     };
+                let past = past.with_off_variant(self.off_variant(&object));
                 let mut merged = past.merge(&object, &value, file.version > 0, &current);
                 if current.is_null() && merged.kept.is_empty() {
                     merged.value = file.value(&object, &current);
@@ -377,6 +431,10 @@ impl Planner<'_> {
             self.files.insert(object, file);
         }
         Ok(())
+    }
+
+    fn off_variant(&self, object: &ObjectId) -> Option<String> {
+        Some(stored::flag_of(self.view, object)?.off_variant)
     }
 
     /// Takes out of the merged values what would lift a kill switch that the files do not know.
@@ -455,7 +513,7 @@ impl Planner<'_> {
             && (!caller.has_limited_roles() || has_project())
     }
 
-    fn finish(mut self) -> api::SyncPlan {
+    fn finish(mut self, request: &api::SyncRequest) -> api::SyncPlan {
         let mut plan = std::mem::take(&mut self.plan);
         let mut written = BTreeMap::new();
         for (object, merged) in std::mem::take(&mut self.merges) {
@@ -499,6 +557,9 @@ impl Planner<'_> {
             if plan.conflicts.is_empty() {
                 plan.records.extend(self.record(object, file, after));
             }
+        }
+        if plan.conflicts.is_empty() {
+            plan.records.extend(self.move_other_records(request));
         }
         plan
     }

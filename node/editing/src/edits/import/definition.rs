@@ -14,6 +14,7 @@ use super::record::{Record, is_same, variant_field};
 
 /// The field of a policy's record for the description that the vendor has in its environment.
 pub(super) const DESCRIPTION: &str = "description";
+pub(super) const METADATA: &str = "metadata";
 
 pub(super) struct Definition {
     pub(super) flag: Flag,
@@ -92,6 +93,13 @@ impl Planner<'_> {
             .has(DESCRIPTION, &json!(vendor.description))
         {
             merged.merge_description(vendor, force);
+        }
+        if !self.base(&policy).has(METADATA, &json!(vendor.metadata)) {
+            merged.merge_metadata(vendor, force);
+        }
+        if merged.flag.project.is_none() && vendor.project.is_some() {
+            let chosen = self.import.options.project.clone();
+            merged.flag.project = chosen.or_else(|| vendor.project.clone());
         }
         merged.flag.track |= vendor.track;
         for tag in vendor.tags.iter().cloned().chain([self.import.tag()]) {
@@ -239,6 +247,22 @@ impl Definition {
         }
         self.flag.description.clone_from(&vendor.description);
         self.record.set(DESCRIPTION, &json!(vendor.description));
+    }
+
+    fn merge_metadata(&mut self, vendor: &Flag, force: bool) {
+        let current = &self.flag.metadata;
+        let is_imported = self.record.has(METADATA, &json!(current));
+        if vendor.metadata.is_empty() && !is_imported {
+            return;
+        }
+        let is_edited = !current.is_empty() && *current != vendor.metadata && !is_imported;
+        if is_edited && !force {
+            self.notes
+                .push("keeps the metadata that it has in Pennon".into());
+            return;
+        }
+        self.flag.metadata.clone_from(&vendor.metadata);
+        self.record.set(METADATA, &json!(vendor.metadata));
     }
 }
 

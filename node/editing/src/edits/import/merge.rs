@@ -11,7 +11,7 @@ use pennon_raft_store::plan::Lift;
 use serde_json::json;
 
 use super::Planner;
-use super::definition::{DESCRIPTION, Definition};
+use super::definition::{DESCRIPTION, Definition, METADATA};
 use super::existing::{uses, visit_variants};
 use super::plan::{Status, Verdict, short_name};
 use super::record::Record;
@@ -357,6 +357,9 @@ impl Planner<'_> {
             .filter(|flag| !flag.description.is_empty())
         {
             record.set(DESCRIPTION, &json!(flag.description));
+            if !flag.metadata.is_empty() {
+                record.set(METADATA, &json!(flag.metadata));
+            }
         }
         self.put(object.clone(), merged.to_json_like(&written), &record);
     }

@@ -313,9 +313,13 @@ impl Planner<'_> {
         let parent = key.rsplit_once('/').map(|(flag, _)| flag);
         let parent = parent
             .filter(|flag| key == variant_flag_key(flag) || RuleShare::is_generated(flag, key));
+        let at_vendor = || {
+            let translated = self.import.translation.flags.get(parent?)?.as_ref().ok()?;
+            translated.flag.as_ref()?.project.clone()
+        };
         match parent.and_then(|flag| self.existing.document::<Flag>(&ObjectId::flag(flag))) {
-            Some(flag) => flag.project,
-            None => self.import.options.project.clone(),
+            Some(flag) => flag.project.or_else(at_vendor),
+            None => self.import.options.project.clone().or_else(at_vendor),
         }
     }
 

@@ -116,6 +116,7 @@ impl Repository {
             version: self.version,
             own: world.machine.applied_file(AppliedFile::SHARED, object),
             inherited: None,
+            was: None,
         }
     }
 

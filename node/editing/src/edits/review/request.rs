@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
+use pennon_evaluator::Token;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, StateKind};
 use pennon_raft_store::command::{
@@ -197,7 +198,10 @@ impl Editor {
     /// The warnings quote the kill switches that it lifts.
     pub fn live(&self, request: Request) -> Result<(Vec<LivePlan>, Vec<Warning>), EditError> {
         let mut preview = api::Preview::default();
-        self.check_projects(&request)?;
+        // A gate may make no change, and each environment's plan checks its role.
+        if !self.caller.token().is_some_and(Token::is_gate_anywhere) {
+            self.check_projects(&request)?;
+        }
         let Some(run) = self.run(request, Naming::None, &mut preview)? else {
             return Ok(Default::default());
         };

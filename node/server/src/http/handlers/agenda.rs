@@ -8,6 +8,7 @@ use pennon_editing::stored;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::missing_approver_role;
 use pennon_raft_store::values::{PendingChange, StoredValue};
 
 use super::objects::time;
@@ -64,7 +65,10 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
             // I12
             if caller.may_see_value(id, Some(&object.value)) && is_wanted(&change) {
                 let place = (title::time_ms(&change), change.created());
+                let token = caller.token().filter(|_| change.state.is_open());
                 let item = build!(api::AgendaItem {
+                    missing_approver_role: token
+                        .and_then(|token| missing_approver_role(&view, token, &change)),
                     pending: id.key().into(),
                     title: title::of_pending(&view, &change),
                     short_title: Some(title::short(&view, &change)),

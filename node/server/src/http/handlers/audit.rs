@@ -15,11 +15,11 @@ use pennon_cluster::auth::Caller;
 use pennon_editing::earlier::concerns;
 use pennon_editing::present::{diff, title};
 use pennon_editing::stored;
-use pennon_evaluator::document::Flag;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
+use pennon_raft_store::machine::selectors;
 use pennon_raft_store::values::PendingChange;
 use pennon_raft_store::values::StoredValue;
 use serde::Deserialize;
@@ -61,8 +61,8 @@ struct Filter {
     object: Option<ObjectId>,
     /// The objects that decide the wanted flag.
     inputs: Option<BTreeSet<ObjectId>>,
-    /// The tags of that flag, by which applications select it.
-    tags: Vec<String>,
+    /// The tags and the project of that flag, by which applications select it.
+    tags: BTreeSet<String>,
     /// The applications, and the stored pending changes that may write an input. Only some of their lines concern the flag.
     near_inputs: Vec<ObjectId>,
     caller: Caller,
@@ -89,8 +89,8 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let read = read::global(&call, Consistency::Linearizable).await?;
     filter.inputs = super::agenda::flag_inputs(&call, &read.view)?;
     let flag = call.param("flag").map(ObjectId::flag);
-    let flag = flag.and_then(|flag| stored::document::<Flag>(&read.view, &flag));
-    filter.tags = flag.map_or(Vec::new(), |flag| flag.tags);
+    let flag = flag.and_then(|flag| read.view.object(&flag));
+    filter.tags = selectors(flag.map(|found| &*found.value));
     filter.view = read.view;
     let decided = read.decided;
     // What is newer than the view is left to a later request.
@@ -136,7 +136,7 @@ impl Filter {
             search: call.param("search").map(str::to_lowercase),
             object,
             inputs: None,
-            tags: Vec::new(),
+            tags: BTreeSet::new(),
             near_inputs: Vec::new(),
             caller: call.caller.clone(),
             view: call.core()?.view(),
@@ -266,10 +266,7 @@ impl Filter {
 
     /// A value that is missing or too large for its line selects nothing.
     fn selects_flag(&self, application: Option<&str>) -> bool {
-        let value = application.and_then(|text| text.parse::<serde_json::Value>().ok());
-        let value = value.unwrap_or_default();
-        let mut selected = value["tags"].as_array().into_iter().flatten();
-        selected.any(|one| self.tags.iter().any(|tag| one == tag))
+        !selectors(application).is_disjoint(&self.tags)
     }
 
     /// The next lines to look at, in whole versions. For one flag, it merges the histories of its inputs.

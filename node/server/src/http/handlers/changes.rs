@@ -19,7 +19,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::write::{self, Submitted};
-use super::{objects, pending, preview};
+use super::{live, objects, pending, preview};
 use crate::http::framework::access;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -129,8 +129,13 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
         ))); // I12
     }
     write::check_shapes(&call, &writes, true).await?;
+    let mut request = Request::new(writes, write::origin(&call)?);
+    if call.param("live") == Some("true") {
+        // As in the summary, its caller has planned around the kill switches.
+        request.origin.base = Some(Version::MAX.get());
+        return live::of_request(&call, request, true).await;
+    }
     let read = read::global(&call, Consistency::Linearizable).await?;
-    let request = Request::new(writes, write::origin(&call)?);
     let preview = preview::summary(&call, read.view, request, preview::Extent::Effects).await?;
     Ok(Answer::json(read.decided, json::text(&preview)))
 }

@@ -94,12 +94,20 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
     });
     let readers = totals
         .iter()
-        .filter(|(series, _)| is_own(series) || series.result == ReadResult::Bulk);
+        .filter(|(series, _)| is_own(series) || series.reads_any_flag());
     let readers = readers.flat_map(|(series, services)| {
         services
             .iter()
             .map(|(service, total)| reader(service, series, total))
     });
+    let mut readers = Vec::from_iter(readers);
+    let bulk = Series::without_flag(ReadResult::Bulk);
+    for one in gathered.bulk_reads(&read.view, &read.key) {
+        if one.flags.contains(flag.as_str()) {
+            let services = one.services.iter();
+            readers.extend(services.map(|(service, total)| reader(service, &bulk, total)));
+        }
+    }
     let policy = ObjectId::policy(read.key.clone(), flag.shared());
     let gaps = gathered
         .gaps()
@@ -111,7 +119,7 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
         start: time(from_ms),
         step_seconds: step.ms() / 1_000,
         series: series.collect(),
-        readers: readers.collect(),
+        readers,
         gaps: gaps.collect(),
         changes: changes_since(core, &policy, from_ms).await?
     });

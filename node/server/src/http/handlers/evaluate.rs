@@ -16,11 +16,12 @@ use pennon_cluster::auth::Caller;
 use pennon_editing::host_values::{Ignored, well_formed};
 use pennon_editing::present::explanation;
 use pennon_evaluator::{
-    Decision, EnvironmentKey, Evaluation, Fault, FlagKey, Freshness, Limits, NOW, OnStale, Reason,
-    SUBJECT_KEY, Snapshot, Subject, TokenKind, Version, json_kind, judge,
+    Decision, EnvironmentKey, Evaluation, Fault, FlagKey, Freshness, Limits, Metadata, NOW,
+    OnStale, Reason, SUBJECT_KEY, Snapshot, Subject, TokenKind, Version, json_kind, judge,
 };
 use pennon_events::exposures::recorder::Recorder;
 use pennon_fleet::leases::RemoteReads;
+use pennon_fleet::usage::BulkScope;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
@@ -170,7 +171,7 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
 }
 
 /// An evaluation without what it says of rules, where those are not to be seen (I12).
-fn told(caller: &Caller, flag: &str, found: &Evaluation<'_>) -> api::Evaluation {
+fn told(caller: &Caller, asked: &Asked<'_>, flag: &str, found: &Evaluation<'_>) -> api::Evaluation {
     let rules = caller.may_see_rules();
     build!(api::Evaluation {
         flag: flag.into(),
@@ -182,7 +183,8 @@ fn told(caller: &Caller, flag: &str, found: &Evaluation<'_>) -> api::Evaluation 
         rule_id: found.rule_id.filter(|_| rules).map(Into::into),
         bucket: found.bucket.filter(|_| rules),
         detail: found.detail.map(|detail| detail.as_str().into()),
-        experiment: found.experiment.map(Into::into)
+        experiment: found.experiment.map(Into::into),
+        metadata: asked.metadata(caller, found).cloned()
     })
 }
 
@@ -194,7 +196,7 @@ fn single(
     found: &Evaluation<'_>,
     ignored: Option<Vec<String>>,
 ) -> api::Evaluation {
-    let mut body = told(caller, flag.as_str(), found);
+    let mut body = told(caller, asked, flag.as_str(), found);
     if !(asked.is_visible)(flag.as_str()) || !asked.snapshot.has_flag(flag.as_str()) {
         body.detail = Some(why_not_found(caller, asked, flag));
     }
@@ -231,6 +233,14 @@ impl<'a> Asked<'a> {
         self.snapshot.answer(self.decide(flag))
     }
 
+    /// The metadata of an evaluated flag. No browser gets it. (I12)
+    pub(super) fn metadata(&self, caller: &Caller, found: &Evaluation<'_>) -> Option<&Metadata> {
+        if !caller.may_see_rules() || found.reason == Reason::FlagNotFound {
+            return None;
+        }
+        self.view.metadata(found.flag?)
+    }
+
     /// Counts the reads of a service in the live reviews.
     pub(super) fn observe(
         &self,
@@ -252,7 +262,11 @@ impl<'a> Asked<'a> {
     /// What the read of one flag, or of all, counts as.
     fn reads(&self, caller: &Caller, flag: Option<String>) -> Vec<(Series, u64)> {
         let Some(flag) = flag else {
-            return vec![(Series::without_flag(ReadResult::Bulk), 1)];
+            let series = Series {
+                name: BulkScope::of(caller).name(),
+                ..Series::without_flag(ReadResult::Bulk)
+            };
+            return vec![(series, 1)];
         };
         let exists = self.view.object(&ObjectId::flag(flag.as_str())).is_some();
         let is_known = exists && (self.is_visible)(&flag);
@@ -436,7 +450,7 @@ fn page(
     let items: Vec<_> = rest
         .by_ref()
         .take(limit)
-        .map(|(key, evaluation)| told(caller, key, &evaluation))
+        .map(|(key, evaluation)| told(caller, &asked, key, &evaluation))
         .collect();
     let last = items.last().map(|item| item.flag.clone());
     build!(api::EvaluationList {

@@ -8,7 +8,7 @@ use pennon_evaluator::document::Flag;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
-use pennon_raft_store::machine::Machine;
+use pennon_raft_store::machine::{Gates, Machine};
 use pennon_raft_store::plan::{Operation, RequestedWrite, is_kill_switch};
 use pennon_raft_store::values::{KillSwitch, StoredValue};
 
@@ -92,7 +92,7 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
                 .into_iter()
                 .partition(|policy| match selection.when {
                     Some(_) => view.object(policy).is_some(),
-                    None => is_covered(&view, &environment, policy),
+                    None => is_covered(&view, policy),
                 });
         skipped.retain(|policy| !policies.contains(policy));
         let unstopped = unstopped(&call, &view, &skipped);
@@ -129,9 +129,10 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
 }
 
 /// A flag without a policy serves nothing, so it is selected only to stop a pending change.
-fn is_covered(view: &Machine, environment: &EnvironmentKey, policy: &ObjectId) -> bool {
+fn is_covered(view: &Machine, policy: &ObjectId) -> bool {
     // Creating a policy could need an approval, which must not hold up the others.
-    let is_open = || !view.requires_approval(environment.as_str()) || is_kill_switch(view, policy);
+    let is_gated = || !Gates::new(view, []).environments(policy, None).is_empty();
+    let is_open = || is_kill_switch(view, policy) || !is_gated();
     view.object(policy).is_some() || view.pending_on(policy).next().is_some() && is_open()
 }
 

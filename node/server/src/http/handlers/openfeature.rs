@@ -62,6 +62,10 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
                     disabled_as_static,
                 );
                 body.metadata.ignored = ignored;
+                body.metadata.own = asked
+                    .metadata(&caller, &evaluation)
+                    .cloned()
+                    .unwrap_or_default();
                 Ok(json::text(&body))
             }
         }
@@ -83,6 +87,7 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     }
     let reads_more = !is_agent(&call, &AGENTS_THAT_READ_ONLY_FLAGS);
     let event_streams = ofrep_stream::advertised(&call).filter(|_| reads_more);
+    let caller = call.caller.clone();
     let disabled_as_static = wants_static(&call);
     let decide = move |asked: Asked<'_>, ignored: Option<String>| {
         let flags = asked.snapshot.flags().filter_map(|flag| {
@@ -90,13 +95,18 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
             let as_float = asked.snapshot.has_float_variant(flag.as_str());
             // Of the flags that are there, only archived ones are not found.
             (evaluation.reason != Reason::FlagNotFound).then(|| {
-                value_of(
+                let mut body = value_of(
                     flag,
                     &evaluation,
                     asked.freshness,
                     as_float,
                     disabled_as_static,
-                )
+                );
+                body.metadata.own = asked
+                    .metadata(&caller, &evaluation)
+                    .cloned()
+                    .unwrap_or_default();
+                body
             })
         });
         let metadata = ignored.map(|ignored| build!(api::OpenFeatureSetMetadata { ignored }));

@@ -14,7 +14,7 @@ use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
-use pennon_raft_store::plan::{Request, RequestedWrite};
+use pennon_raft_store::plan::{Request, RequestedWrite, WRITES_MAX};
 use pennon_raft_store::values::AppliedFile;
 use serde_json::json;
 
@@ -40,7 +40,8 @@ pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
     let request = Arc::new(request);
     let mut plan = merged(&call, &view, request.clone(), BTreeSet::new()).await?;
     // A plan for the shared name may be only a part of a change set, so the planner has checked each value alone.
-    if request.directory == AppliedFile::SHARED {
+    // So many writes are either refused for their number, or only create objects.
+    if request.directory == AppliedFile::SHARED || plan.objects.len() > WRITES_MAX {
         return Ok(Answer::json(decided, json::text(&plan)));
     }
     let accepted = Accepted {
@@ -89,8 +90,10 @@ async fn merged(
         let read_past = |object: &ObjectId, since, applier| {
             past_of(&changes, &editor.view, object, since, applier)
         };
-        sync::plan(&editor.view, &editor.caller, &request, &left, &read_past)
-            .map_err(|why| preview::request_problem(&editor, &why, false))
+        let mut plan = sync::plan(&editor.view, &editor.caller, &request, &left, &read_past)
+            .map_err(|why| preview::request_problem(&editor, &why, false))?;
+        sync::add_disables(&editor, &request, &mut plan);
+        Ok(plan)
     });
     planned.await.map_err(|why| Problem::internal(&why))?
 }

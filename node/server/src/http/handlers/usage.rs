@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_client::api;
-use pennon_editing::cleanup::Survey;
+use pennon_editing::cleanup::{FlagReads, Received, Survey};
 use pennon_editing::present::partial_kill_switches;
 use pennon_editing::stored::{document, served_policy, served_since_ms};
 use pennon_evaluator::EnvironmentKey;
@@ -38,13 +38,13 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     );
     let read = read::environment(&call, Consistency::Linearizable, None).await?;
     let from = start_of(core, period);
-    let (used, unknown_because) = gather(core, &read.key, from).await;
+    let (used, mut unknown_because) = gather(core, &read.key, from).await;
     let now_ms = core.sharing.time_ms();
     let text = core.compute(move || {
-        let is_certain = unknown_because.is_empty();
         let (mistakes, mistakes_total) =
             counts::mistakes(&read.view, &read.key, &used.summary, now_ms);
-        let items = items(&read.view, &read.key, used, from, is_certain);
+        let reads = reads(&read.view, &read.key, &used, from, &mut unknown_because);
+        let items = reads.into_iter().map(|one| one.usage).collect();
         json::text(&build!(api::UsageList {
             items,
             mistakes,
@@ -82,9 +82,9 @@ pub(crate) async fn cleanup(call: Call) -> Result<Answer, Problem> {
     let filter = flag_filter(&call);
     let text = core.compute(move || {
         let mut usage = BTreeMap::new();
-        for (environment, (used, doubts)) in visible.into_iter().zip(gathered) {
-            let flags = items(&view, &environment, used, from, doubts.is_empty());
-            let flags = flags.into_iter().map(|one| (one.key.clone(), one));
+        for (environment, (used, mut doubts)) in visible.into_iter().zip(gathered) {
+            let flags = reads(&view, &environment, &used, from, &mut doubts);
+            let flags = flags.into_iter().map(|one| (one.usage.key.clone(), one));
             unknown_because.extend(doubts.iter().map(|why| format!("{environment}: {why}")));
             usage.insert(environment, flags.collect());
         }
@@ -137,45 +137,70 @@ async fn gather(core: &Core, environment: &EnvironmentKey, from: u64) -> (Gather
     (gathered, unknown_because)
 }
 
-fn items(
+/// `doubts` has those about every flag, and gets those about some.
+fn reads(
     view: &Machine,
     environment: &EnvironmentKey,
-    gathered: Gathered,
+    gathered: &Gathered,
     from: u64,
-    is_certain: bool,
-) -> Vec<api::FlagUsage> {
+    doubts: &mut Vec<String>,
+) -> Vec<FlagReads> {
+    let is_certain = doubts.is_empty();
     let used = gathered.with_prerequisites(view, environment);
-    let items = view
-        .objects(Kind::Flag, None, None)
-        .filter_map(|(id, object)| {
-            let flag = document::<Flag>(view, id).filter(|flag| !flag.archived)?;
-            let (policy, last) = (
-                ObjectId::policy(environment.clone(), id.key()),
-                used.get(id.key()).map(|(at_ms, _)| *at_ms),
-            );
-            let status = if last >= Some(from) {
-                "used"
-            } else if !is_certain {
-                "unknown"
-            } else if object.updated_ms > from {
-                "new"
-            } else {
-                "unused"
-            };
-            let settled = served_since_ms(view, &policy)
-                .filter(|since_ms| *since_ms.max(&object.updated_ms) <= from);
-            let single_variant = settled
-                .filter(|_| partial_kill_switches::exceptions(view, &policy).is_none())
-                .and_then(|_| Some(served_policy(view, &policy)?.single_variant(&flag)?.into()));
-            let services = gathered.summary.readers(id.key()).into_keys();
-            let services = Vec::from_iter(services.map(Into::into));
-            Some(build!(api::FlagUsage {
-                services: Some(services).filter(|all| !all.is_empty()),
-                key: id.key().into(),
-                status: status.into(),
-                last_used_at: last.map(time),
-                single_variant
-            }))
+    let bulk_reads = gathered.bulk_reads(view, environment);
+    doubts.extend(bulk_reads.iter().map(|read| read.doubt.clone()));
+    let unrestricted = gathered.unrestricted_bulk_readers();
+    let mut all = Vec::new();
+    for (id, _) in view.objects(Kind::Flag, None, None) {
+        let Some(flag) = document::<Flag>(view, id).filter(|flag| !flag.archived) else {
+            continue;
+        };
+        let key = id.key();
+        let restricted = bulk_reads.iter().filter(|read| read.flags.contains(key));
+        let restricted = restricted.flat_map(|read| read.services.keys());
+        let bulk_readers = Vec::from_iter(restricted.chain(unrestricted.keys()));
+        let last = used.get(key).map(|(at_ms, _)| *at_ms);
+        let status = if last >= Some(from) {
+            "used"
+        } else if !is_certain || !bulk_readers.is_empty() {
+            "unknown"
+        } else if !has_existed_since(view, id, from) {
+            "new"
+        } else {
+            "unused"
+        };
+        let policy = ObjectId::policy(environment.clone(), key);
+        let single_variant = served_since_ms(view, &policy)
+            .filter(|since_ms| *since_ms <= from)
+            .filter(|_| partial_kill_switches::exceptions(view, &policy).is_none())
+            .and_then(|_| Some(served_policy(view, &policy)?.single_variant(&flag)?.into()));
+        let named = Vec::from_iter(gathered.summary.readers(key).into_keys().map(Into::into));
+        let usage = build!(api::FlagUsage {
+            services: Some(named).filter(|all| !all.is_empty()),
+            key: key.into(),
+            status: status.into(),
+            last_used_at: last.map(time),
+            single_variant
         });
-    items.collect()
+        let mut services = gathered.received(key);
+        for name in bulk_readers {
+            services.insert((name.to_string(), Received::InBulk));
+        }
+        all.push(FlagReads { usage, services });
+    }
+    all
+}
+
+/// A later edit of the definition, such as a new owner, does not make a flag new.
+fn has_existed_since(view: &Machine, flag: &ObjectId, from: u64) -> bool {
+    if let Some(creation) = view.creation(flag.key()) {
+        return creation.at_ms <= from;
+    }
+    // An early release has created it. It is at least as old as its last edit, and as each of its policies.
+    let environments = view.environments().cloned();
+    let policies = environments.map(|key| ObjectId::policy(key, flag.key_arc()));
+    policies.chain([flag.clone()]).any(|object| {
+        view.object(&object)
+            .is_some_and(|found| found.updated_ms <= from)
+    })
 }

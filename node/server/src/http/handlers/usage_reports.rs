@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_fleet::usage::{ReadOrigin, shortened_str};
+use pennon_fleet::usage::{BulkScope, ReadOrigin, shortened_str};
 use pennon_fleet::usage_ledger::{ReadCount, ReadResult, Series};
 use serde::Deserialize;
 
@@ -65,10 +65,13 @@ impl<'a> BorrowedReport<'a> {
 }
 
 impl<'a> BorrowedCount<'a> {
-    fn reads(self) -> ReadCount<'a> {
+    fn reads(self, bulk_scope: &'a str) -> ReadCount<'a> {
         // A later client may know more results.
         let series = match ReadResult::from_report(self.result) {
-            Some(ReadResult::Bulk) => Series::without_flag(ReadResult::Bulk),
+            Some(ReadResult::Bulk) => Series {
+                name: bulk_scope,
+                ..Series::without_flag(ReadResult::Bulk)
+            },
             Some(result) if !self.flag.is_empty() => Series {
                 flag: shortened_str(self.flag),
                 result,
@@ -120,7 +123,8 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let lost = report.lost.filter(|count| *count > 0);
     let lost = lost.map(|count| (Series::without_flag(ReadResult::Lost), count));
     let entries = report.counts.unwrap_or_default().into_iter();
-    let mut counts = Vec::from_iter(entries.map(BorrowedCount::reads));
+    let bulk_scope = BulkScope::of(&call.caller).name();
+    let mut counts = Vec::from_iter(entries.map(|entry| entry.reads(&bulk_scope)));
     counts.extend(lost);
     let service = profile.service_name().into_owned();
     plane.usage.count_borrowed(

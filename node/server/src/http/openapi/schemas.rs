@@ -160,6 +160,7 @@ pub fn json_schema(name: &str) -> Option<Value> {
     let allow_export = |schema: &mut Value| {
         if let Some(fields) = schema.get_mut("properties") {
             fields["exported_version"] = reference("Version");
+            fields["$schema"] = json!({"type": "string"});
         }
     };
     allow_export(&mut root);
@@ -225,6 +226,7 @@ mod tests {
         ] {
             let schema = jsonschema::validator_for(&json_schema(name).unwrap()).unwrap();
             value["exported_version"] = 7.into();
+            value["$schema"] = "schema.json".into();
             assert!(schema.is_valid(&value), "{name}");
             value["typo"] = 7.into();
             assert!(!schema.is_valid(&value), "{name}");

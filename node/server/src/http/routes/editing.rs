@@ -17,6 +17,12 @@ const PERIOD: &[Param] = &[Param {
     about: "How far to look back. Default: 30d.",
 }];
 
+const LIVE_REVIEW: &[Param] = &[Param {
+    name: "live",
+    kind: ParamKind::Word(&["true", "false"]),
+    about: "Start or continue the live review instead. The role gate may do that without a right to write.",
+}];
+
 const TRAFFIC_PERIOD: &[Param] = &[Param {
     name: "period",
     kind: ParamKind::Duration {
@@ -60,6 +66,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         tag: "changes",
         conditions: Conditions::Nothing,
+        query: &[READ, LIVE_REVIEW],
         errors: WRITE_ERRORS,
         ..derived(
             ops::ReviewChanges::SPEC,

@@ -41,6 +41,8 @@ pub(super) struct Entry {
     /// A deleted token has its last value, if the history still has that.
     pub(super) change: Change,
     pub(super) is_deleted: bool,
+    /// Whether it concerns the webhook's projects.
+    pub(super) is_selected: bool,
     /// Of a policy that exists.
     pub(super) is_enabled: Option<bool>,
     /// Empty unless the webhook is for a chat.
@@ -86,7 +88,7 @@ pub(super) fn of(view: &Machine, lines: &[Entry], webhook: &Webhook) -> Vec<(usi
     let overrides = sets.iter().filter(|set| is_direct_override(set, lines));
     sets.iter()
         .map(|set| applied(set, webhook))
-        .chain(of_kind(Kind::Pending).flat_map(|line| transitions(view, &line.change, webhook)))
+        .chain(of_kind(Kind::Pending).flat_map(|line| transitions(view, line, webhook)))
         .chain(overrides.map(|set| overridden(set, webhook)))
         .chain(of_kind(Kind::Token).map(|line| token_changed(line, webhook)))
         .enumerate()
@@ -138,7 +140,7 @@ fn sees_object(webhook: &Webhook, object: &ObjectId) -> bool {
 fn visible<'a>(set: &[&'a Entry], webhook: &Webhook) -> Vec<&'a Entry> {
     let lines = set.iter().copied();
     lines
-        .filter(|line| sees_object(webhook, &line.change.object))
+        .filter(|line| line.is_selected && sees_object(webhook, &line.change.object))
         .collect()
 }
 
@@ -218,10 +220,11 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
         shown
     };
     let objects = Vec::from_iter(set.iter().take(OBJECTS_MAX).map(describe));
-    let reason = origin
-        .reason
-        .as_deref()
-        .filter(|_| set.len() == whole.len());
+    // Everyone may read every project, so only another environment withholds it.
+    let sees_all = whole
+        .iter()
+        .all(|line| sees_object(webhook, &line.change.object));
+    let reason = origin.reason.as_deref().filter(|_| sees_all);
     let mut text = format!("{} {}d the {object}", origin.actor, operation(set[0]));
     text.extend(
         objects[0]["enabled"]
@@ -296,7 +299,8 @@ fn minute(time_ms: u64) -> String {
 }
 
 /// One item for each new entry of a timeline; `None` if the webhook does not get it.
-fn transitions(view: &Machine, line: &Change, webhook: &Webhook) -> Vec<Option<Event>> {
+fn transitions(view: &Machine, entry: &Entry, webhook: &Webhook) -> Vec<Option<Event>> {
+    let line = &entry.change;
     let Some(Ok(whole)) = line.value.as_deref().map(PendingChange::parse) else {
         return Vec::new();
     };
@@ -305,7 +309,8 @@ fn transitions(view: &Machine, line: &Change, webhook: &Webhook) -> Vec<Option<E
     change
         .writes
         .retain(|write| write.object().is_some_and(|one| sees_object(webhook, &one)));
-    let is_concerned = !change.writes.is_empty()
+    let is_concerned = entry.is_selected
+        && !change.writes.is_empty()
         && (whole.environments.is_empty() || !change.environments.is_empty());
     let is_whole = change.writes.len() == whole.writes.len()
         && change.environments.len() == whole.environments.len();

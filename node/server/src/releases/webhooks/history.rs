@@ -12,6 +12,7 @@ use pennon_raft_store::values::Webhook;
 use serde_json::Value;
 
 use super::events::{self, Entry, Format};
+use super::projects;
 use crate::core::served_history;
 
 /// Versions read at a time.
@@ -32,10 +33,10 @@ pub(super) fn page(
     changes: &Changes,
     after: u64,
     latest: u64,
-    format: Format,
+    webhook: &Webhook,
 ) -> io::Result<Page> {
     let mut until = latest.min(after + WINDOW);
-    let lines = read(view, changes, after, until, format)?;
+    let lines = read(view, changes, after, until, webhook)?;
     if lines.is_empty() && until < latest {
         until = end_of_gap(changes, until, latest)?;
     }
@@ -68,7 +69,7 @@ pub(super) fn read(
     changes: &Changes,
     after: u64,
     until: u64,
-    format: Format,
+    webhook: &Webhook,
 ) -> io::Result<Vec<Entry>> {
     let (mut lines, mut before) = (Vec::new(), Version::new(until + 1));
     while before.is_some_and(|before| before.get() > after + 1) {
@@ -82,6 +83,7 @@ pub(super) fn read(
     lines.sort_by(|a, b| {
         (a.change.version, &a.change.object).cmp(&(b.change.version, &b.change.object))
     });
+    let format = Format::of(webhook);
     // A large value is rebuilt from the next one, so the newest comes first.
     let entries = lines.into_iter().rev().map(|line| {
         let kind = line.change.object.kind();
@@ -117,6 +119,7 @@ pub(super) fn read(
             change.value = changes.replaced_by(&change)?.and_then(|last| last.value);
         }
         Ok(Entry {
+            is_selected: projects::selects(webhook, view, changes, &change)?,
             change,
             is_deleted,
             is_enabled,
@@ -180,14 +183,15 @@ impl Continuity {
     /// Takes the lines of the next version, and returns the earliest version that they may reveal as missing. A line names
     /// only the change before it, so any version since the last one that was read can be.
     pub(super) fn missing(&mut self, lines: &[Entry], webhook: &Webhook) -> Option<u64> {
-        let changes = lines.iter().map(|line| &line.change);
-        let missing = changes
-            .filter(|change| events::may_concern(&change.object, webhook))
-            .filter_map(|change| {
+        let missing = lines
+            .iter()
+            .filter(|line| events::may_concern(&line.change.object, webhook))
+            .filter_map(|line| {
+                let change = &line.change;
                 let read = self.latest.insert(change.object.clone(), change.version);
                 let previous = change.previous.filter(|one| Some(*one) != read)?;
                 let is_missing = previous.get() > self.since && previous < change.version;
-                is_missing.then(|| read.map_or(self.since, Version::get) + 1)
+                (is_missing && line.is_selected).then(|| read.map_or(self.since, Version::get) + 1)
             });
         missing.min()
     }

@@ -14,7 +14,7 @@ use pennon_raft_store::plan::lifted;
 use pennon_raft_store::values::AppliedFile;
 use serde_json::Value;
 
-use super::{File, Planner};
+use super::{File, Planner, has_key};
 use crate::compact::Compact;
 use crate::edits::files::{Cause, Kept, Merged, Past};
 use crate::edits::import::keep_record;
@@ -55,13 +55,9 @@ impl<'a> Shared<'a> {
     pub(super) fn read(request: &'a api::SyncRequest) -> Result<Option<Self>, EditError> {
         if request.directory != AppliedFile::SHARED {
             AppliedFile::check_name(&request.directory).map_err(invalid)?;
-            if request.manual_changes.is_some()
-                || request.folders.is_some()
-                || request.keys_from.is_some()
-                || request.keys_before.is_some()
-            {
+            if request.manual_changes.is_some() || request.folders.is_some() {
                 return Err(invalid(
-                    "manual_changes, folders, keys_from and keys_before are only for the directory \"-\"",
+                    "manual_changes and folders are only for the directory \"-\"",
                 ));
             }
             return Ok(None);
@@ -77,12 +73,6 @@ impl<'a> Shared<'a> {
             manual_changes,
             folders: folders.map(String::as_str).collect(),
         }))
-    }
-
-    fn has_key(&self, key: &str) -> bool {
-        let from = self.request.keys_from.as_deref();
-        let before = self.request.keys_before.as_deref();
-        from.is_none_or(|from| key >= from) && before.is_none_or(|before| key < before)
     }
 
     fn has_folder(&self, kind: Kind, environment: Option<&str>) -> bool {
@@ -138,7 +128,7 @@ impl Planner<'_> {
                 _ => object.environment().map(EnvironmentKey::as_str),
             };
             if !environment.is_some_and(|key| previews.contains(key))
-                && shared.has_key(object.key())
+                && has_key(shared.request, object.key())
                 && !self.files.contains_key(object)
                 && self.caller.may_see(object)
             {
@@ -197,6 +187,7 @@ impl Planner<'_> {
             // What the history lacks must not be taken for something that did not happen.
             past = Past::new(past.applier);
         }
+        let past = past.with_off_variant(self.off_variant(object));
         Ok(Some(past.merge(object, &value, file.version > 0, &current)))
     }
 

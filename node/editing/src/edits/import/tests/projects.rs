@@ -38,3 +38,31 @@ fn new_flags_and_their_segments_join_the_named_project() {
     }
     assert!(world.plan(&file, "prod").writes.is_empty());
 }
+
+#[test]
+fn a_flag_without_a_project_gets_the_one_that_it_has_in_unleash() {
+    let gradual = json!({"name": "flexibleRollout", "parameters": {"rollout": "5", "stickiness": "default", "groupId": "f"}});
+    let testers = json!({"name": "userWithId", "parameters": {"userIds": "tester"}});
+    let file = unleash(json!({"project": "shop", "strategies": [gradual, testers]}));
+    for is_known in [false, true] {
+        let mut world = World::new();
+        if is_known {
+            world.import(&unleash(json!({})), "prod");
+        }
+        world.import(&file, "prod");
+        for object in [ObjectId::flag("f"), segment("prod", "f/rollout-1")] {
+            assert_eq!(world.value(&object)["project"], "shop", "{object}");
+        }
+        assert_eq!(
+            world.value(&ObjectId::flag("f"))["tags"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter(|tag| *tag == "project:shop")
+                .count(),
+            1
+        );
+        world.edit(ObjectId::flag("f"), "project", json!("search"));
+        assert!(world.plan(&file, "prod").writes.is_empty());
+    }
+}

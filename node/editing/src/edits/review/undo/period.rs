@@ -7,7 +7,7 @@ use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Limits};
 use pennon_raft_store::command::{Kind, ObjectId, Origin, Refusal};
-use pennon_raft_store::machine::{project_in, refuses_more_subjects};
+use pennon_raft_store::machine::{project_in, refuses_more_subjects, selectors};
 use pennon_raft_store::plan::{DraftBatch, Request, RequestedWrite, lifted};
 use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 use serde_json::Value;
@@ -312,10 +312,10 @@ impl Editor {
                     && then.is_some_and(|text| !bookkeeping::is_put(&self.view, object, text))
             }
             // A new application had no clients before.
-            Kind::Application => then.is_some_and(|text| {
-                let then: Value = serde_json::from_str(text).unwrap_or_default();
-                then["tags"] != stored::value(&self.view, object)["tags"]
-            }),
+            Kind::Application => {
+                let now = self.view.object(object).map(|found| &*found.value);
+                then.is_some() && selectors(then) != selectors(now)
+            }
             Kind::Setting => {
                 let then = then.map_or(Limits::DEFAULT, Limits::stored);
                 refuses_more_subjects(&then, self.view.limits())

@@ -24,6 +24,7 @@ fn line(object: ObjectId, value: Value) -> Entry {
     Entry {
         change,
         is_deleted: false,
+        is_selected: true,
         is_enabled: value["enabled"].as_bool(),
         diff: Vec::new(),
     }
