@@ -1,6 +1,7 @@
 package pennon
 
 import (
+	"maps"
 	"encoding/json"
 	"math"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"pennon/internal/eval"
 	"pennon/internal/host"
 	"pennon/internal/session"
+	"pennon/internal/wire"
 )
 
 // AgeUnknown is the age of a snapshot that no node has confirmed. It is longer than any other duration.
@@ -57,6 +59,18 @@ type Details struct {
 	Version uint64
 	// ConfigVersion is the version at which the flag, or anything that it uses, last changed.
 	ConfigVersion uint64
+
+	// Both are nil unless some flag has metadata. Only Metadata looks it up, so that other reads do not pay for that.
+	node       *eval.Node
+	visibility *wire.Visibility
+}
+
+// Metadata returns a copy of the flag's metadata, or nil if it has none. A number is a float64, unless that would round an integer.
+func (d Details) Metadata() map[string]any {
+	if d.node == nil {
+		return nil
+	}
+	return maps.Clone(d.visibility.Metadata[d.node.Name()])
 }
 
 func ageOf(held *session.Held, now time.Duration) time.Duration {

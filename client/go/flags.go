@@ -245,6 +245,9 @@ func (f *Flags) beforeDecision(d *Details, held *session.Held, node *eval.Node, 
 	d.Reason, d.Version, d.Fresh, d.Age = ReasonFlagNotFound, held.Version, held.IsFresh(now), ageOf(held, now)
 	if node != nil {
 		d.Enabled, d.ConfigVersion = node.IsEnabled(), node.ConfigVersion
+		if held.Visibility != nil && held.Visibility.Metadata != nil {
+			d.node, d.visibility = node, held.Visibility
+		}
 	}
 	if d.Fresh {
 		return

@@ -3,6 +3,7 @@ package pennonprovider
 
 import (
 	"context"
+	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -142,6 +143,7 @@ func describe(found pennon.Details, environment string) openfeature.ProviderReso
 			"flagSetId":      environment,
 		},
 	}
+	maps.Copy(detail.FlagMetadata, found.Metadata())
 	if !found.Fresh {
 		detail.Reason = StaleReason
 	}

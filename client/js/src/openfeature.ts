@@ -127,7 +127,7 @@ export class PennonProvider implements Provider {
     defaultValue: T,
     { targetingKey, ...attributes }: EvaluationContext,
   ): ResolutionDetails<T> {
-    const { value, variant, reason, fresh, configVersion, experiment, detail } =
+    const { value, variant, reason, fresh, configVersion, experiment, detail, metadata } =
       this.client.detailsAs(type, flag, targetingKey ?? '', attributes);
     // After a blocked event loop, the client's timer has not reported this yet.
     if (!fresh && this.#state === ProviderEvents.Ready) this.client.status();
@@ -145,6 +145,7 @@ export class PennonProvider implements Provider {
       variant,
       reason: fresh ? (REASONS[reason] ?? 'DEFAULT') : 'STALE',
       flagMetadata: {
+        ...metadata,
         version: String(configVersion),
         flagSetId: this.client.environment,
         config_version: configVersion,

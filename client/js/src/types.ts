@@ -80,6 +80,8 @@ export interface Details {
   exposureDue: boolean;
   /** The version at which the flag, or anything it uses, last changed. */
   configVersion: number;
+  /** The flag's metadata, if it has any. */
+  metadata?: Record<string, string | number | boolean>;
   version?: number;
   /** Whether the snapshot is proved to be within the staleness bound. */
   fresh: boolean;

@@ -113,6 +113,7 @@ fn describe(found: &Evaluation) -> Value {
         "bucket": found.bucket(),
         "exposureDue": found.exposure_due(),
         "configVersion": found.config_version(),
+        "metadata": found.metadata(),
         "version": found.snapshot_version(),
         "fresh": found.freshness() == Freshness::Fresh,
         "ageMs": found.age().map(to_ms),

@@ -1,6 +1,8 @@
 """The results of a client."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from types import MappingProxyType
 from typing import Any, Literal, NamedTuple
 
 # The types that `_subject.py` converts have no common base class.
@@ -31,6 +33,8 @@ class Details(NamedTuple):
     """Whether the snapshot is proved to be within the staleness bound."""
     age: float | None
     """An upper bound on the snapshot's age in seconds; None if unknown."""
+    metadata: Mapping[str, str | int | float | bool] = MappingProxyType({})
+    """The flag's metadata."""
 
 
 @dataclass(frozen=True)

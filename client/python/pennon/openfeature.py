@@ -157,7 +157,8 @@ class PennonProvider(AbstractProvider):
         if float in types and value is not None:
             value = float(value)
         reason = REASONS.get(found.reason, Reason.DEFAULT)
-        metadata: dict[str, str | int | None] = {
+        metadata: dict[str, str | int | float | None] = {
+            **found.metadata,
             "version": str(found.config_version),
             "flagSetId": self._client._environment,
             "config_version": found.config_version,

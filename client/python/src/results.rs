@@ -52,7 +52,24 @@ pub(crate) fn details<'py>(py: Python<'py>, of: &Evaluation<'_>) -> PyResult<Bou
         version: of.snapshot_version().map(|version| version.get()),
         fresh: of.freshness() == Freshness::Fresh,
         age: of.age().map(|age| age.as_secs_f64()),
+        metadata: metadata(py, of)?,
     ))
+}
+
+fn metadata<'py>(py: Python<'py>, of: &Evaluation<'_>) -> PyResult<Bound<'py, PyDict>> {
+    let entries = PyDict::new(py);
+    for (name, value) in of.metadata().into_iter().flatten() {
+        if let Some(text) = value.as_str() {
+            entries.set_item(name, text)?;
+        } else if let Some(is_set) = value.as_bool() {
+            entries.set_item(name, is_set)?;
+        } else if let Some(integer) = value.as_i64() {
+            entries.set_item(name, integer)?;
+        } else {
+            entries.set_item(name, value.as_f64())?;
+        }
+    }
+    Ok(entries)
 }
 
 pub(crate) fn status<'py>(py: Python<'py>, of: &Status) -> PyResult<Bound<'py, PyDict>> {

@@ -170,3 +170,23 @@ def test_the_provider_passes_the_gherkin_scenarios(cluster, connect):
         assert {name: found.get(name) for name in case["expect"]} == case["expect"], (
             case
         )
+
+
+@pytest.mark.core
+@pytest.mark.parametrize("polling", ["never", "only"])
+def test_metadata_reaches_the_provider_and_no_page(cluster, connect, polling):
+    cluster.flag("a", ON, server_only=False)
+    client = connect(cluster.urls, polling=polling)
+    entries = {"ticket": "PAY-42", "tier": 1, "share": 0.5, "beta": True}
+    options = [f"--metadata={name}={json.dumps(entries[name])}" for name in entries]
+    cluster.run("flag edit a", *options)
+
+    def found():
+        return client.provider_details("boolean", "a", False, {})["flag_metadata"]
+
+    until(lambda: entries.items() <= found().items())
+    assert found()["flagSetId"] == "production"
+    assert '"key":"a"' in client.browser_flags("ada", {}, None)
+    assert "PAY-42" not in client.browser_flags("ada", {}, None)
+    cluster.run("flag edit a --metadata ticket=")
+    until(lambda: "ticket" not in found())

@@ -6,10 +6,12 @@ import (
 	"pennon/internal/rawjson"
 )
 
-// Visibility says which flags a browser may see. It never changes once it is decoded.
+// Visibility says which flags a browser may see, and has the metadata of flags. It never changes once it is decoded.
 type Visibility struct {
 	ServerOnly   map[string]bool
 	Applications map[string]map[string]bool
+	// Metadata is by flag, for those that have any.
+	Metadata map[string]map[string]any
 	// HasAnyApplication puts every flag in every application, for tests of applications.
 	HasAnyApplication bool
 }
@@ -28,6 +30,11 @@ func (d *decoder) visibility(fields rawjson.Members) *Visibility {
 	v := &Visibility{ServerOnly: d.set(fields.Take("server_only")), Applications: map[string]map[string]bool{}}
 	for _, application := range d.Object(fields.Take("applications")) {
 		v.Applications[strings.Clone(application.Name)] = d.set(application)
+	}
+	if metadata := fields.Take("metadata"); metadata.Value != "" {
+		if err := rawjson.Unmarshal(string(metadata.Value), &v.Metadata); err != nil {
+			d.Fail("invalid metadata: %v", err)
+		}
 	}
 	return v
 }

@@ -39,6 +39,7 @@ func (d *driver) providerDetails(a arguments) (any, error) {
 // providerFields ignores the error, which repeats the error code.
 func providerFields[T any](d openfeature.GenericEvaluationDetails[T], _ error) fields {
 	f := fields{"value": d.Value, "variant": nil, "reason": nil, "error_code": nil, "flag_key": d.FlagKey}
+	f["flag_metadata"] = d.FlagMetadata
 	f.setIf(d.Variant != "", "variant", d.Variant)
 	f.setIf(d.Reason != "", "reason", d.Reason)
 	f.setIf(d.ErrorCode != "", "error_code", d.ErrorCode)

@@ -1,6 +1,7 @@
 package pennon;
 
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
@@ -8,6 +9,7 @@ import pennon.internal.eval.Node;
 import pennon.internal.eval.Outcome;
 import pennon.internal.session.Held;
 import pennon.internal.session.Nanos;
+import pennon.internal.session.Visibility;
 
 /** The result of an evaluation, and the snapshot that it was made on. Immutable. */
 public final class Details {
@@ -21,6 +23,8 @@ public final class Details {
   private final long version;
   private final boolean fresh;
   private final long age;
+  private final String key;
+  private final Visibility visibility;
 
   /** The flag and the held snapshot can be null. */
   Details(Outcome outcome, int bucket, Node flag, Held held, long now) {
@@ -31,6 +35,8 @@ public final class Details {
     version = held == null ? -1 : held.version();
     fresh = held != null && held.isFresh(now);
     age = held == null ? Nanos.NEVER : held.proof().age(now);
+    key = flag == null ? null : flag.key();
+    visibility = held == null ? null : held.visibility();
   }
 
   /**
@@ -87,6 +93,14 @@ public final class Details {
   /** The version at which the flag, or anything it uses, last changed; 0 for an unknown flag. */
   public long configVersion() {
     return configVersion;
+  }
+
+  /** The flag's metadata, unmodifiable. Each value is a String, Boolean or Number. */
+  public Map<String, Object> metadata() {
+    if (key == null || visibility == null) {
+      return Map.of();
+    }
+    return visibility.metadata().getOrDefault(key, Map.of());
   }
 
   /** The version of the snapshot; empty before the first one. */

@@ -87,7 +87,7 @@ class PinsTest {
   void aBrowserGetsNoCurrentValueOfAFlagThatBecameServerOnly() {
     Flags pinned = pinAndUpdate(held("pinned", 2 * BOUND));
     Held current = client.held();
-    Visibility visibility = new Visibility(Set.of("layout"), null);
+    Visibility visibility = new Visibility(Set.of("layout"), null, Map.of());
     client.current.publish(
         new Held(current.snapshot(), "test", current.proof(), BOUND, BOUND, visibility));
     String page = pinned.browserFlags(ADA);

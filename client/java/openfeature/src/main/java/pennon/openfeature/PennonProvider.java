@@ -277,12 +277,26 @@ public final class PennonProvider extends EventProvider {
             .addString("flagSetId", client.environment());
     details.experiment().ifPresent(key -> metadata.addString("experiment", key));
     details.detail().ifPresent(detail -> metadata.addString("detail", detail));
+    details.metadata().forEach((name, entry) -> addEntry(metadata, name, entry));
     return ProviderEvaluation.<T>builder()
         .value(value.getPlain())
         .variant(details.variant().orElse(null))
         .reason(reasonOf(details))
         .flagMetadata(metadata.build())
         .build();
+  }
+
+  private static void addEntry(
+      ImmutableMetadata.ImmutableMetadataBuilder metadata, String name, Object value) {
+    if (value instanceof Boolean isSet) {
+      metadata.addBoolean(name, isSet);
+    } else if (value instanceof Long integer) {
+      metadata.addLong(name, integer);
+    } else if (value instanceof Number number) {
+      metadata.addDouble(name, number.doubleValue());
+    } else {
+      metadata.addString(name, value.toString());
+    }
   }
 
   private static String reasonOf(Details details) {

@@ -41,6 +41,7 @@ final class Features {
     fields.put("reason", details.getReason());
     fields.put("error_code", Objects.toString(details.getErrorCode(), null));
     fields.put("flag_key", details.getFlagKey());
+    fields.put("flag_metadata", details.getFlagMetadata().asUnmodifiableMap());
     return fields;
   }
 
