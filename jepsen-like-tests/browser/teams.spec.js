@@ -214,3 +214,79 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await ui.confirm('Turn off');
   await expect(page.getByTitle('INC-2').first()).toHaveText('Turned off');
 });
+
+test('a project has its own approval, application and webhook', async ({
+  page,
+  ui,
+  cluster,
+  provider,
+}) => {
+  const uses = {
+    ...ON,
+    rules: [{ when: [{ op: 'in_segment', values: ['staff'] }], serve: { variant: 'off' } }],
+  };
+  await cluster.furnish();
+  await cluster.write(
+    put('flag', 'pay', { ...BOOLEAN, project: 'payments' }),
+    put('segment', 'staff', { included: ['ada'], project: 'search' }, 'staging'),
+    put('policy', 'pay', uses, 'staging'),
+  );
+  const enter = async (token) => {
+    await ui.fill('Token', token);
+    await ui.click('Sign in');
+    await ui.sees('Sign out');
+  };
+  await ui.open('tokens');
+  await enter(cluster.token);
+  await ui.choose('Role', 'admin');
+  await ui.click('Create token');
+  await ui.confirm('Create');
+  await ui.choose('Role', 'approver');
+  await ui.fill('Projects', 'payments');
+  await ui.click('Create token');
+  const approver = await page.locator('dialog pre').first().textContent();
+  await ui.confirm('Create');
+
+  await ui.open('flags/pay/variants');
+  await page.getByRole('checkbox', { name: 'Permanent' }).click();
+  await page.getByText('More options').click();
+  await ui.fill('Metadata', '{"ticket": "PAY-42"}');
+  await ui.inspect('permanent-flag');
+  await ui.save();
+  expect((await cluster.call('flags/pay')).value).toMatchObject({
+    remove_by: 'never',
+    metadata: { ticket: 'PAY-42' },
+  });
+  await ui.open('flags/pay');
+  await ui.sees('Never: it is permanent');
+  await ui.inspect('flag-metadata');
+
+  await ui.open('applications/+');
+  await ui.fill('Key', 'billing');
+  await ui.fill('Projects', 'payments');
+  await ui.save();
+  expect((await cluster.call('applications/billing')).value.projects).toEqual(['payments']);
+
+  await ui.open('webhooks');
+  await ui.fill('Key', 'chat');
+  await ui.fill('URL', `${provider.issuer}/hooks/chat`);
+  await ui.fill('Only these projects', 'payments');
+  await ui.click('Create webhook');
+  await ui.confirm('Create');
+  await ui.sees('project: payments');
+  await ui.inspect('project-webhook');
+
+  await ui.open('environments/staging');
+  await ui.fill('Or only for these projects', 'payments');
+  await ui.inspect('project-approval');
+  await ui.save();
+  const { pending } = await cluster.call('changes?approval=request', [
+    put('segment', 'staff', { included: ['bob'], project: 'search' }, 'staging'),
+  ]);
+  await ui.click('Sign out');
+  await enter(approver);
+  await ui.open(`releases/${pending}`);
+  await ui.click('Approve');
+  await ui.confirm('Approve');
+  await expect.poll(() => cluster.variant('bob', {}, 'pay')).toBe('off');
+});

@@ -296,7 +296,7 @@ test('the clean-up page names the services to change', async ({ page, ui, cluste
   for (const service of ['shop', MARKUP])
     await report(cluster, service, [read('variant', 'off', 1)]);
   await ui.open('cleanup');
-  await expect(rowOf(page, 'checkout')).toContainText(`Change the code of: ${MARKUP}, shop`);
+  await expect(rowOf(page, 'checkout')).toContainText(`from the code of ${MARKUP}, shop`);
 });
 
 test('the clean-up page states a doubt once for all environments', async ({ page, ui }) => {

@@ -228,8 +228,9 @@ function variantFields(flag, redraw) {
   ];
 }
 
-/** @type {(flag: Json, flags: Map<string, Item>) => HTMLElement} */
-const ownershipFields = (flag, flags) => {
+/** @type {(flag: Json, flags: Map<string, Item>, redraw: () => void) => HTMLElement} */
+const ownershipFields = (flag, flags, redraw) => {
+  const isPermanent = flag.remove_by === 'never';
   const owners = () =>
     labelsIn(
       [...flags.values()].map(({ value }) => value),
@@ -238,9 +239,33 @@ const ownershipFields = (flag, flags) => {
   return row(
     projectField('*', flag, flags),
     suggesting(field('Owner', flag, 'owner', { placeholder: 'A person or team' }), owners),
-    field('Remove by', flag, 'remove_by', { type: 'date', max: '9999-12-31' }),
+    !isPermanent && field('Remove by', flag, 'remove_by', { type: 'date', max: '9999-12-31' }),
+    checkbox('Permanent', isPermanent, (on) => {
+      flag.remove_by = on ? 'never' : undefined;
+      redraw();
+    }),
   );
 };
+
+/** @param {Json} flag */
+const metadataField = (flag) =>
+  explained(
+    input(
+      'Metadata',
+      flag.metadata === undefined ? '' : pretty(flag.metadata),
+      (text) => {
+        flag.metadata = text.trim() ? valueOf('object', text) : undefined;
+      },
+      {
+        rows: 3,
+        class: 'json',
+        spellcheck: 'false',
+        owner: flag,
+        placeholder: '{"ticket": "PAY-42"}',
+      },
+    ),
+    'Strings, numbers and booleans that your servers get with an evaluation. Browsers do not.',
+  );
 
 /** @param {Json} flag */
 const schemaField = (flag) =>
@@ -305,7 +330,7 @@ export const definition = async (page, key) => {
       'Flag definition',
       hint('Shared by all environments.'),
       row(field('Description', flag, 'description'), tagsField(flag)),
-      ownershipFields(flag, flags),
+      ownershipFields(flag, flags, redraw),
       explained(
         checkbox('Show to browsers', flag.server_only !== true, (on) => {
           flag.server_only = !on;
@@ -314,11 +339,12 @@ export const definition = async (page, key) => {
       ),
       folded(
         'More options',
-        setsAny(flag, ['track']),
+        setsAny(flag, ['track', 'metadata']),
         explained(
           option('Record exposures outside experiments', flag, 'track'),
           'An exposure records which subject got which variant.',
         ),
+        row(metadataField(flag)),
       ),
     );
     const variants = card(

@@ -7,7 +7,6 @@ import { counted, h, moment } from '../dom.js';
 import { actorName } from '../ui/authors.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { button } from '../ui/controls.js';
-import { variantLabel } from '../ui/description.js';
 import { Filters, labelsIn } from '../ui/filters.js';
 import { badge, heading, hint, linkTo, notice, pagedTable, refill, row } from '../ui/layout.js';
 /** @import { CleanupItem, CleanupList } from '../openapi.js' */
@@ -18,6 +17,7 @@ const REASONS = [
   ['overdue', 'Overdue'],
   ['unused', 'Unused'],
   ['rolled_out', 'Rolled out'],
+  ['withdrawn', 'Withdrawn'],
 ];
 
 /** The address may hold any other period that the node accepts. */
@@ -43,15 +43,14 @@ function ownership({ project, owner, remove_by: date }) {
   ];
 }
 
-/** @param {CleanupItem} item @param {Json} flag */
-function advice({ can_archive: canArchive, needed_by: users, usage, variant }, flag) {
+/** @param {CleanupItem} item */
+function nextStep({ can_archive: canArchive, needed_by: users, usage, advice = [] }) {
   if (canArchive) return 'It can be archived.';
   if (users) return `Still needed by ${users.join(', ')}.`;
-  if (usage === 'unknown') return 'It may still be in use.';
-  if (usage === 'new') return 'It changed within the period, so it is too early to tell.';
-  return variant
-    ? `Replace it in the code with the variant ${variantLabel(flag, variant)}.`
-    : 'Remove it from the code first.';
+  if (advice.length > 0)
+    return advice.map((text) => h('p', null, `${text[0].toUpperCase()}${text.slice(1)}.`));
+  if (usage === 'new') return 'It was created within the period, so it is too early to tell.';
+  return 'It may still be in use.';
 }
 
 /** Each doubt once, with the environments that have it. @param {string[]} doubts Each is `environment: text`. */
@@ -130,10 +129,7 @@ export async function cleanupPage(page) {
       ' ',
     ]),
     [badge(item.usage), item.last_used_at && hint('Last used ', moment(item.last_used_at))],
-    [
-      advice(item, flag.value),
-      item.services?.length ? hint(`Change the code of: ${item.services.join(', ')}`) : null,
-    ],
+    nextStep(item),
   ];
   function draw() {
     const fault = filters.fault(definitions());
@@ -150,7 +146,7 @@ export async function cleanupPage(page) {
     const doubts = joinedDoubts(survey.unknown_because);
     return [
       doubts.length > 0 &&
-        notice(`Usage is unknown, so no flag counts as unused: ${doubts.join('; ')}.`),
+        notice(`A flag whose usage is unknown does not count as unused: ${doubts.join('; ')}.`),
       h(
         'div',
         { class: 'heading' },
@@ -169,7 +165,9 @@ export async function cleanupPage(page) {
   reload();
   return [
     heading('Cleanup', button('Refresh', reload)),
-    hint('Flags that are overdue, unused or fully rolled out, judged across all environments.'),
+    hint(
+      'Flags that are overdue, unused, fully rolled out or withdrawn, judged across all environments. Permanent flags are left out.',
+    ),
     h(
       'div',
       { class: 'filters' },

@@ -329,7 +329,7 @@ const idleText = (env, off, { state, default: first, placeholder_version: placeh
 };
 
 /** Whose a flag is, and how old. @type {(page: Page, flag: FlagConfig, description?: FlagDescription) => HTMLElement} */
-const facts = (page, { project, owner, tags = [], remove_by: removeBy }, description) => {
+const facts = (page, { project, owner, tags = [], remove_by: removeBy, metadata }, description) => {
   const { created_at: at, created_by: by } = description ?? {};
   /** @type {(name: string, value?: string) => unknown} */
   const filterLink = (name, value) =>
@@ -345,7 +345,16 @@ const facts = (page, { project, owner, tags = [], remove_by: removeBy }, descrip
     }),
     ...(description?.directories && { 'Files in': description.directories.join(', ') }),
     Created: at ? [moment(at), by && h('span', { title: by }, ` by ${actorName(by)}`)] : 'Unknown',
-    'Remove by': [removeBy ?? 'No date', ' ', isOverdue && badge('overdue', 'no')],
+    'Remove by': [
+      removeBy === 'never' ? 'Never: it is permanent' : (removeBy ?? 'No date'),
+      ' ',
+      isOverdue && badge('overdue', 'no'),
+    ],
+    ...(metadata && {
+      Metadata: Object.entries(metadata)
+        .map(([name, value]) => `${name} = ${JSON.stringify(value)}`)
+        .join(', '),
+    }),
   };
   const pairs = Object.entries(rows).map(([name, value]) =>
     h('div', null, h('dt', null, name), h('dd', null, value)),

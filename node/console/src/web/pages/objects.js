@@ -11,6 +11,7 @@ import {
   form,
   numberField,
   option,
+  projectsField,
   select,
   submit,
   tagsField,
@@ -56,6 +57,8 @@ const KINDS = {
       ' ',
       value.protected && badge('protected', 'warn'),
       value.require_approval && badge('approval', 'warn'),
+      !value.require_approval &&
+        value.require_approval_for?.map((name) => badge(`approval: ${name}`, 'warn')),
       value.live_review === false && badge('no live review'),
       value.preview && badge('preview'),
     ],
@@ -64,12 +67,27 @@ const KINDS = {
         field('Name', value, 'name', { placeholder: 'Optional' }),
         'Shown in the sidebar instead of the key.',
       ),
-    rareNames: ['protected', 'require_approval', 'live_review', 'staleness_bound_ms'],
+    rareNames: [
+      'protected',
+      'require_approval',
+      'require_approval_for',
+      'live_review',
+      'staleness_bound_ms',
+    ],
     rareFields: (value) => [
       explained(option('Protected', value, 'protected'), 'Changes ask for a reason.'),
       explained(
         option('Require approval', value, 'require_approval'),
         'Another person approves changes, except turning a flag off.',
+      ),
+      explained(
+        projectsField(
+          'Or only for these projects',
+          value,
+          'require_approval_for',
+          'payments, billing',
+        ),
+        'Also covers the segments and prerequisites that their flags use.',
       ),
       explained(
         checkbox('Live review', value.live_review !== false, (on) => {
@@ -84,10 +102,13 @@ const KINDS = {
     ],
   },
   application: {
-    about: 'An application is a set of tags. Its clients receive only the flags with those tags.',
+    about: "An application's clients receive only the flags with one of its tags or projects.",
     initial: { tags: [] },
-    cell: (value) => value.tags.map((tag) => badge(tag)),
-    fields: tagsField,
+    cell: (value) => [
+      value.tags?.map((tag) => badge(tag)),
+      value.projects?.map((name) => badge(`project: ${name}`)),
+    ],
+    fields: (value) => [tagsField(value), projectsField('Projects', value, 'projects', 'payments')],
   },
   metric: {
     about: 'Outcomes that clients report, and that experiments compare.',

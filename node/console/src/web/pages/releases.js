@@ -274,7 +274,7 @@ export async function releasePage(page, key) {
     ];
   const [review, lacked] = await Promise.all([
     watch(page, () => reviewOf(page, key).catch(problem)),
-    lackedForPending(page, first.value, first.approver_environments),
+    lackedForPending(page, first.value, first),
   ]);
   const now = () => find() ?? first;
   const [{ kind, key: flag }] = first.value.writes;

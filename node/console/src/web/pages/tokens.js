@@ -42,6 +42,7 @@ const ROLES = [
   ['editor', 'Editor: change flags'],
   ['approver', 'Approver: edit and approve'],
   ['on-call', 'On-call: turn flags off'],
+  ['gate', 'Gate: read, and count live reads'],
   ['admin', 'Admin: everything'],
   ['server', 'Server: stream rules'],
   ['browser', 'Browser: values only'],
@@ -62,7 +63,7 @@ const rightsOf = ({ role, environments, environment, projects, application, serv
   if (isForClients(role)) return { kind: role, environments: [environment], application, service };
   /** @type {Omit<Token, 'sha256'>} */
   const writer = { kind: 'writer', environments: environments.length > 0 ? environments : ['*'] };
-  if (role === 'on-call') return { ...writer, limited_roles: { '*': [role] } };
+  if (role === 'on-call' || role === 'gate') return { ...writer, limited_roles: { '*': [role] } };
   const names = takesProjects(role) ? new Set(projects?.match(/[^\s,]+/g)) : new Set();
   if (names.size > 0)
     return { ...writer, limited_roles: { '*': [...names].map((name) => `${role}:${name}`) } };

@@ -4,7 +4,17 @@
 import * as api from '../api.js';
 import { change } from '../change.js';
 import { fill, h } from '../dom.js';
-import { KEY, button, choices, copyable, field, form, option, submit } from '../ui/controls.js';
+import {
+  KEY,
+  button,
+  choices,
+  copyable,
+  field,
+  form,
+  option,
+  projectsField,
+  submit,
+} from '../ui/controls.js';
 import { keptForm } from '../ui/draft.js';
 import {
   badge,
@@ -113,6 +123,7 @@ function creationForm(page) {
         values.events,
       ),
       choices('Only these environments', [...page.environments.keys()], values.environments),
+      row(projectsField('Only these projects', values, 'projects', 'All')),
       row(submit('Create webhook'), button('Discard', reset)),
     ),
   );
@@ -130,9 +141,11 @@ export async function webhooksPage(page) {
       ['Webhook', 'Events', 'Delivered', 'Action'],
       ({ key, value }) => [
         [linkTo(page, 'webhooks', key), hint(value.url)],
-        [...(value.events ?? DEFAULT_GROUPS), ...(value.environments ?? [])].map((name) =>
-          badge(name),
-        ),
+        [
+          ...(value.events ?? DEFAULT_GROUPS),
+          ...(value.environments ?? []),
+          ...(value.projects ?? []).map((name) => `project: ${name}`),
+        ].map((name) => badge(name)),
         delivery(key),
         menu(`Actions for ${key}`, () => [
           reviewItem(page, 'Delete webhook', () => ({

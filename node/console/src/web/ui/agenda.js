@@ -13,7 +13,7 @@ import { badge, hint, live, watch } from './layout.js';
 /** @import { Watched } from './layout.js' */
 
 /**
- * @typedef {Item<PendingChange> & {title: string, label: string, shortTitle?: string, outcome?: string, at: string, approver_environments?: string[]}} Entry Its label omits what the page already names.
+ * @typedef {Item<PendingChange> & {title: string, label: string, shortTitle?: string, outcome?: string, at: string, approver_environments?: string[], missing_approver_role?: string}} Entry Its label omits what the page already names.
  * @typedef {object} Agenda
  * @property {Watched} page Its `onChange` waits for the node's response.
  * @property {() => Entry[]} entries The earliest first.
@@ -100,7 +100,7 @@ export async function watchAgenda(page, query, scope = query) {
   ]);
   const entries = () =>
     (watched.result?.items ?? []).flatMap(
-      ({ pending, outcome, at, approver_environments, ...titles }) => {
+      ({ pending, outcome, at, approver_environments, missing_approver_role, ...titles }) => {
         const item = all.get(pending);
         return item
           ? [
@@ -112,6 +112,7 @@ export async function watchAgenda(page, query, scope = query) {
                 outcome,
                 at,
                 approver_environments,
+                missing_approver_role,
               },
             ]
           : [];

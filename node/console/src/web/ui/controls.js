@@ -164,6 +164,18 @@ export const tagsField = (object) =>
     { placeholder: 'checkout, mobile' },
   );
 
+/** A list of project names, which is absent while it is empty. @type {(label: string, object: Json, name: string, placeholder: string) => HTMLElement} */
+export const projectsField = (label, object, name, placeholder) =>
+  input(
+    label,
+    object[name]?.join(', '),
+    (text) => {
+      const names = [...new Set(text.match(/[^\s,]+/g))];
+      object[name] = names.length > 0 ? names : undefined;
+    },
+    { placeholder },
+  );
+
 /**
  * Options are values, or pairs of a value and its text. A current value that is not among them is kept.
  * @type {(label: string, value: string, options: (string | string[])[], set: (value: string) => unknown) => HTMLElement}

@@ -58,9 +58,10 @@ export const badge = (text, tone = '') => h('span', { class: `tag ${tone}` }, te
 
 /** @type {(page: Page, env: string) => HTMLElement} */
 export const environmentBadge = (page, env) => {
-  const { protected: isProtected, require_approval: isGated } =
-    page.environments.get(env)?.value ?? {};
-  return badge(env, isProtected || isGated ? 'environment guarded' : 'environment');
+  const settings = page.environments.get(env)?.value ?? {};
+  const isGuarded =
+    settings.protected || settings.require_approval || settings.require_approval_for?.length;
+  return badge(env, isGuarded ? 'environment guarded' : 'environment');
 };
 
 /** @type {(page: Page, collection: string, key: string) => HTMLElement} */

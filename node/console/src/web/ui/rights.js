@@ -64,25 +64,23 @@ export const lackedRole = async (page, name) => {
 /**
  * The roles that the user lacks to change, to approve and to reject a pending change.
  * @param {Page} page @param {{writes: (Named & {value?: unknown})[], environments: string[]}} change
- * @param {string[]} [gated] Where its approver needs the role.
+ * @param {{approver_environments?: string[], missing_approver_role?: string}} [entry] What the node says of its approval.
  */
-export async function lackedForPending(page, { writes, environments }, gated = environments) {
+export async function lackedForPending(page, { writes, environments }, entry = {}) {
+  const { approver_environments: gated = environments, missing_approver_role: approver } = entry;
   /** @type {{editor?: string, approver?: string, rejecter?: string}} */
-  const lacked = {};
+  const lacked = { approver, rejecter: approver };
   for (const write of writes) {
     // An object that the change creates has only the project of its new value.
     const project =
       (await projectOf(page, write)) ??
       /** @type {{project?: string} | undefined} */ (write.value)?.project;
-    const lackedApprover = (/** @type {string[]} */ names) => {
-      const unapproved = (names.length > 0 ? names : ['*']).find(
-        (env) => !mayApprove(env, project),
-      );
-      return unapproved && roleWords('approver', unapproved, project);
-    };
+    // Rejecting needs the role in its other environments too.
+    const unapproved = environments.find(
+      (env) => !gated.includes(env) && !mayApprove(env, project),
+    );
     lacked.editor ??= lackedEditor(write.environment ?? '*', project);
-    lacked.approver ??= lackedApprover(gated);
-    lacked.rejecter ??= lackedApprover(environments);
+    lacked.rejecter ??= unapproved && roleWords('approver', unapproved, project);
   }
   return lacked;
 }
