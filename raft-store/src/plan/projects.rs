@@ -54,8 +54,14 @@ impl Missing {
             Some(_) => "",
             None => ", which is or would be in no project,",
         };
+        let remedy = match self.role {
+            TokenRole::Approver => {
+                "; ask an approver of every affected project, or request each project's part separately"
+            }
+            _ => "",
+        };
         let why = format!(
-            "{}, but {verb} the {}{unassigned} needs {}",
+            "{}, but {verb} the {}{unassigned} needs {}{remedy}",
             token.describe_roles(),
             self.object,
             self.role_words()

@@ -110,6 +110,30 @@ fn it_waits_for_no_conflict_and_no_invalid_file() {
 }
 
 #[test]
+fn a_swap_stays_whole_beside_a_conflict_or_an_invalid_file() {
+    const THIRD: &str = "main/environments/prod/policies/c.json";
+    for (is_conflict, exit_code) in [(true, 4), (false, 1)] {
+        let pipeline = Pipeline::new();
+        pipeline.all(&[
+            "flag rollout b on=0 -e prod",
+            "flag create c",
+            "flag enable c -e prod",
+            "export -f DIR/main",
+            SYNC,
+        ]);
+        if is_conflict {
+            pipeline.all(&["flag rollout b on=1 -e prod"]);
+        } else {
+            pipeline.commit(THIRD, "default", json!({"variant": "unknown"}));
+        }
+        pipeline.commit(OTHER, "default", json!({"variant": "on"}));
+        pipeline.commit(POLICY, "enabled", json!(false));
+        pipeline.run(SYNC).exits(exit_code);
+        assert!(is_on(&pipeline, "a"), "conflict: {is_conflict}");
+    }
+}
+
+#[test]
 fn a_run_that_nothing_holds_up_stays_one_change_set() {
     let pipeline = Pipeline::new();
     pipeline.all(&[SYNC]);

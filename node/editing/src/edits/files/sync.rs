@@ -308,15 +308,16 @@ impl Planner<'_> {
                     .into(),
             ),
         };
-        let (mut others, mut unowned) = (Vec::new(), Vec::new());
+        let mut others = Vec::new();
+        let mut edits_by_project = BTreeMap::<String, Vec<String>>::new();
         for (object, own) in &self.files {
-            match project_of(object, |one| self.visible(one), file) {
-                Some(name) if name == project => continue,
-                None if project.is_empty() => continue,
-                None if self.is_edited(object, own) => {
-                    unowned.push(object.to_string());
-                }
-                _ => {}
+            let owner = project_of(object, |one| self.visible(one), file).unwrap_or_default();
+            if owner == project {
+                continue;
+            }
+            if self.is_edited(object, own) {
+                let edits = edits_by_project.entry(owner).or_default();
+                edits.push(object.to_string());
             }
             others.push(object.clone());
         }
@@ -324,11 +325,14 @@ impl Planner<'_> {
             self.files.remove(&object);
         }
         self.plan.selected = Some(self.files.keys().map(named).collect());
-        if !unowned.is_empty() {
-            let names = some_of(&unowned, NAMED_MAX);
-            self.plan.notes.push(format!(
-                "left out, because it is in no project; --project '' selects it: {names}"
-            ));
+        for (owner, edits) in edits_by_project {
+            let names = some_of(&edits, NAMED_MAX);
+            self.plan.notes.push(match owner.as_str() {
+                "" => format!(
+                    "left out, because it is in no project; --project '' selects it: {names}"
+                ),
+                _ => format!("left out, because it is in the project {owner}: {names}"),
+            });
         }
     }
 

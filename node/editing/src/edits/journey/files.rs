@@ -129,6 +129,7 @@ impl Repository {
             is_whole: true,
             began_as: Some(self.exported.clone()).filter(|value| !value.is_null()),
             began_like: None,
+            off_variant: None,
         }
     }
 

@@ -26,6 +26,9 @@ use crate::{bookkeeping, stored};
 /// Stands for the version of this run, which is later than every recorded one.
 const NOW: u64 = u64::MAX;
 
+/// Bounds the time that a disable waits for the reviews of single files.
+const SINGLE_REVIEWS_MAX: usize = 200;
+
 /// Fills in the plan's fields about disables and earlier runs.
 pub fn add_disables(editor: &Editor, request: &api::SyncRequest, plan: &mut api::SyncPlan) {
     if plan.objects.is_empty() && plan.conflicts.is_empty() {
@@ -216,13 +219,36 @@ impl<'a> Run<'a> {
         gains
     }
 
-    /// The environment and key of each flag that the review finds to gain users. Writes that cannot be reviewed raise none.
+    /// The environment and key of each flag that the files give to more users.
     fn raised_flags(&self) -> Vec<(String, String)> {
-        let has_others = self.edited.keys().any(|one| self.can_raise(one));
-        if !has_others || self.written.len() > WRITES_MAX {
+        let others = Vec::from_iter(self.edited.keys().filter(|one| self.can_raise(one)));
+        if others.is_empty() {
             return Vec::new();
         }
-        let writes = self.written.iter().map(|(object, value)| {
+        let together = self.raised_by(self.written.iter().map(|(one, value)| (one, *value)));
+        // A conflict or an invalid file stops the run, but must not split a swap. So the edits that the review has not
+        // seen get one each. An edit that is invalid on its own raises nothing.
+        let unreviewed = others
+            .into_iter()
+            .filter(|one| together.is_none() || self.conflicts.contains(one))
+            .filter(|one| self.view.object(one).is_some());
+        let mut raised_alone = Vec::new();
+        for object in unreviewed.take(SINGLE_REVIEWS_MAX) {
+            let write = (object, self.edited[object].value.as_ref());
+            raised_alone.extend(self.raised_by([write].into_iter()).unwrap_or_default());
+        }
+        [together.unwrap_or_default(), raised_alone].concat()
+    }
+
+    /// The flags that gain users by these writes, or `None` if they cannot be reviewed.
+    fn raised_by<'w>(
+        &self,
+        writes: impl ExactSizeIterator<Item = (&'w ObjectId, Option<&'w Value>)>,
+    ) -> Option<Vec<(String, String)>> {
+        if writes.len() > WRITES_MAX {
+            return None;
+        }
+        let writes = writes.map(|(object, value)| {
             let operation = match value {
                 Some(value) => Operation::Put(value.to_string().into()),
                 None => Operation::Delete,
@@ -230,16 +256,15 @@ impl<'a> Run<'a> {
             RequestedWrite::new(object.clone(), operation, Expected::Any)
         });
         let request = Request::new(writes.collect(), Origin::new("sync", None));
-        let review = self.editor.summary(request, Extent::Effects).ok();
-        let movers = review.and_then(|review| review.movers);
+        let review = self.editor.summary(request, Extent::Effects).ok()?;
         let mut raised = Vec::new();
-        for one in movers.into_iter().flat_map(|movers| movers.flags) {
+        for one in review.movers.into_iter().flat_map(|movers| movers.flags) {
             if !one.if_enabled && one.groups.iter().any(|group| group.direction == "gain") {
                 let flags = one.same_in.into_iter().flatten().chain([one.flag]);
                 raised.extend(flags.map(|flag| (one.environment.clone(), flag)));
             }
         }
-        raised
+        Some(raised)
     }
 
     /// The directory's record as it is stored, and its version. Without one, a placeholder and 0.
