@@ -55,6 +55,7 @@ async fn open_lossy(commit: &'static str) -> Released {
             ("INSERT", ""),
             ("SELECT arraySort(groupArray([day_ms", "[]\t0\t0"),
             ("SELECT division", ""),
+            ("SELECT arrayStringConcat", "0"),
             ("SELECT 1", "1"),
         ];
         let found = empty_table.iter().find(|(part, _)| sql.contains(part));
@@ -185,6 +186,12 @@ pub(super) async fn its_events_keep_their_ids_units_and_attributes(commit: &'sta
         assert_eq!(event["unit"], unit);
         assert_eq!(event["attributes"], json!({"plan": plan}));
     }
+    // The upgrade step for those who rely on the ids of exposures. Without it, the node chooses them.
+    let retention = Call::put("/v1/retentions/compat", &json!({"repeats": true}));
+    let current = released.send("token", Call::get("/v1/retentions/compat"));
+    let version = current.await.json()["version"].as_u64().unwrap_or(0);
+    let answer = released.send("token", retention.if_at(version)).await;
+    assert!(answer.status.is_success(), "{}", answer.shown());
     // Results by unit and attribute, and the same events again as duplicates.
     released.replay("event-details").await;
 }
