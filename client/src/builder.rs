@@ -13,8 +13,8 @@ use pennon_client_core::exposures::{CAPACITY_DEFAULT, check_capacity};
 use pennon_client_core::reporter::Origin;
 use pennon_client_core::settings;
 use pennon_evaluator::Version;
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -63,6 +63,7 @@ pub struct ClientBuilder {
     seed: Option<u64>,
     client_id: Option<String>,
     service: Option<String>,
+    service_version: Option<String>,
     host: Option<String>,
     is_on_demand: bool,
     has_live_review: bool,
@@ -122,6 +123,7 @@ impl ClientBuilder {
             seed: None,
             client_id: None,
             service: None,
+            service_version: None,
             host: None,
             is_on_demand: false,
             has_live_review: true,
@@ -322,6 +324,13 @@ impl ClientBuilder {
     /// the program.
     pub fn service(mut self, service: impl Into<String>) -> ClientBuilder {
         self.service = Some(service.into());
+        self
+    }
+
+    /// Sets the version of this program, so that a change can wait until it is deployed. The default is `service.version` in
+    /// `OTEL_RESOURCE_ATTRIBUTES`. Rules cannot test it.
+    pub fn service_version(mut self, version: impl Into<String>) -> ClientBuilder {
+        self.service_version = Some(version.into());
         self
     }
 
@@ -567,6 +576,18 @@ impl ClientBuilder {
         [service, host]
     }
 
+    fn resolved_service_version(&self) -> Option<String> {
+        // A seeded client sends the same bytes on every host.
+        let resource_attributes = match self.seed {
+            Some(_) => None,
+            None => std::env::var("OTEL_RESOURCE_ATTRIBUTES").ok(),
+        };
+        settings::service_version(
+            self.service_version.as_deref(),
+            resource_attributes.as_deref(),
+        )
+    }
+
     fn driver(
         self,
         endpoints: Arc<[Endpoint]>,
@@ -576,7 +597,8 @@ impl ClientBuilder {
         seed: u64,
     ) -> Driver {
         let [service, host] = self.names();
-        let origin = Origin::new(self.language, service.as_deref(), host.as_deref());
+        let origin = Origin::new(self.language, service.as_deref(), host.as_deref())
+            .service_version(self.resolved_service_version().as_deref());
         let environment = identity.environment.clone();
         let name = environment.to_string();
         let application = identity.application.clone();
@@ -610,7 +632,7 @@ impl ClientBuilder {
             self.exposures,
             self.exposure_capacity,
             destination,
-            dice(self.seed),
+            self.seed,
             Arc::clone(&self.clock),
         );
         if let Some(host) = &host {
@@ -675,12 +697,6 @@ async fn connected(client: &Client, deadline: Duration) -> Result<(), Error> {
         client.settled(SETTLE_TIME_MAX.min(deadline)).await;
     }
     Ok(())
-}
-
-/// Makes the randomness that ids of exposures are from: all 128 bits of it unless a simulation asks for
-/// less.
-fn dice(seed: Option<u64>) -> StdRng {
-    seed.map_or_else(rand::make_rng, StdRng::seed_from_u64) // I10
 }
 
 /// Names a client that was not given a name. A seeded one gets the same name on every host.

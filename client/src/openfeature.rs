@@ -52,7 +52,7 @@
 
 mod context;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use open_feature::provider::{
@@ -100,16 +100,23 @@ impl Provider {
         self.client.track(metric, &self.subject(context), value);
     }
 
-    /// The same with attributes, as [`Client::track_with`].
+    /// The same with tracking details, which are the attributes of [`Client::track_with`]. The detail `pennonId` is
+    /// not an attribute, but the id of [`Client::track_once`].
     pub fn track_with(
         &self,
         metric: &str,
         context: &EvaluationContext,
         value: impl Into<Option<f64>>,
-        attributes: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
+        details: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
     ) {
+        let mut attributes: BTreeMap<String, String> = details
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.to_string()))
+            .collect();
+        let id = attributes.remove("pennonId").unwrap_or_default();
+        let subject = self.subject(context);
         self.client
-            .track_with(metric, &self.subject(context), value, attributes);
+            .track_once_with(metric, &subject, id, value, attributes);
     }
 
     fn subject(&self, context: &EvaluationContext) -> Subject {

@@ -1,17 +1,19 @@
 //! A client for tests of applications: flags are set from code, and nothing is connected to.
 //!
 //! It is the real [`Client`], so types, defaults, staleness, `changes`, `flush` and `close` behave as in production.
-//! It has no rules: a test says what each subject gets. To test targeting, run `pennon dev -f`.
+//! A test says what each subject gets, or loads the real rules with [`TestClient::from_snapshot`].
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use pennon_client_core::exposures::CAPACITY_DEFAULT;
+pub use pennon_client_core::testing::Read;
 use pennon_client_core::testing::State;
 use pennon_evaluator::FlagKey;
 use serde_json::Value;
 
+use crate::error::Error;
 use crate::eval::evaluation::StalePolicy;
 use crate::eval::flags::{Client, Shared};
 use crate::eval::status::Report;
@@ -55,13 +57,17 @@ pub struct TestClient {
     state: Arc<Mutex<State>>,
 }
 
-/// Time stands still.
+/// The snapshot does not age. Rules that test `$now` get the real time.
 #[derive(Debug)]
 struct Still;
 
 impl Clock for Still {
     fn now(&self) -> Duration {
         Duration::ZERO
+    }
+
+    fn time_of_day(&self) -> Option<SystemTime> {
+        Some(SystemTime::now())
     }
 }
 
@@ -79,11 +85,41 @@ impl TestClient {
 
     /// The same with what to answer beyond the staleness bound.
     pub fn with_policy(policy: StalePolicy) -> TestClient {
+        let state = State {
+            version: 1,
+            ..State::default()
+        };
+        TestClient::with_state(state, policy)
+    }
+
+    /// Makes a fresh client with the flags and rules of a snapshot file, of any environment. It takes the same bytes as
+    /// [`ClientBuilder::bootstrap`](crate::ClientBuilder::bootstrap). Setting a flag replaces the file's, with all its rules.
+    ///
+    /// # Errors
+    /// `is_settings()` if the bytes are not a snapshot.
+    pub fn from_snapshot(bytes: impl AsRef<[u8]>) -> Result<TestClient, Error> {
+        TestClient::from_snapshot_with_policy(bytes, StalePolicy::default())
+    }
+
+    /// The same with what to return beyond the staleness bound.
+    ///
+    /// # Errors
+    /// As [`TestClient::from_snapshot`].
+    pub fn from_snapshot_with_policy(
+        bytes: impl AsRef<[u8]>,
+        policy: StalePolicy,
+    ) -> Result<TestClient, Error> {
+        let state = State::from_snapshot(bytes.as_ref())?;
+        Ok(TestClient::with_state(state, policy))
+    }
+
+    fn with_state(state: State, policy: StalePolicy) -> TestClient {
         let (recorder, waiting) = Recorder::with_capacity(
             Exposures::Automatic,
             Arc::new(crate::platform::clock::BootClock),
             CAPACITY_DEFAULT,
         );
+        recorder.log_reads();
         let first = Report {
             endpoint: Endpoint::nowhere(),
             connected_since: Some(Duration::ZERO),
@@ -108,9 +144,9 @@ impl TestClient {
         let test = TestClient {
             client: Client::new(Arc::clone(&shared), None),
             shared,
-            state: Arc::default(),
+            state: Arc::new(Mutex::new(state.clone())),
         };
-        test.change(|_, _| ());
+        test.publish(&state);
         test
     }
 
@@ -181,11 +217,26 @@ impl TestClient {
             .map_or_else(Vec::new, |all| all.outcomes.clone())
     }
 
+    /// Returns the latest 10,000 reads, oldest first. Reads of all flags at once are not listed.
+    ///
+    /// ```
+    /// use pennon_client::{Subject, testing::TestClient};
+    /// let flags = TestClient::new();
+    /// flags.is_enabled("new-search", &Subject::new("ada").with("country", "DE"));
+    /// assert_eq!(flags.reads()[0].attributes["country"], "DE");
+    /// ```
+    pub fn reads(&self) -> Vec<Read> {
+        self.shared.exposures.reads()
+    }
+
     /// Removes a flag: it is evaluated as one that is not there.
     pub fn remove(&self, flag: &str) -> TestClient {
         self.change(|state, _| {
-            let kept = |key: &FlagKey| key.as_str() != flag;
-            state.flags.retain(|key, _| kept(key));
+            // No flag has an invalid key.
+            if let Ok(key) = FlagKey::try_from(flag) {
+                state.flags.remove(&key);
+                state.removed.insert(key);
+            }
         })
     }
 
@@ -205,6 +256,12 @@ impl TestClient {
         state.version += 1;
         let at = state.version;
         change(&mut state, at);
+        self.publish(&state);
+        drop(state);
+        self.clone()
+    }
+
+    fn publish(&self, state: &State) {
         let held = match state.load() {
             Ok(snapshot) => Arc::new(state.hold(snapshot)),
             Err(why) => panic!("a flag cannot be set: {why}"),
@@ -214,8 +271,6 @@ impl TestClient {
             report.freshness = Some(held.freshness(Duration::ZERO).1);
             report.held = Some(held);
         });
-        drop(state);
-        self.clone()
     }
 }
 

@@ -171,6 +171,11 @@ pub fn is_cache(bytes: &[u8]) -> bool {
 /// # Errors
 /// When the bytes are not what [`encode`] made for this identity.
 pub fn decode(bytes: &[u8], identity: &Identity) -> Result<Restored, CacheWarning> {
+    decode_for(bytes, Some(identity))
+}
+
+/// Without an identity, it takes any environment and application.
+fn decode_for(bytes: &[u8], identity: Option<&Identity>) -> Result<Restored, CacheWarning> {
     let damaged = |why: &dyn fmt::Display| CacheWarning::new(CacheFault::Damaged, why);
     let Some((header, body)) = bytes.split_first_chunk::<HEADER_LEN>() else {
         return Err(damaged(&"the file is truncated"));
@@ -197,16 +202,26 @@ pub fn decode(bytes: &[u8], identity: &Identity) -> Result<Restored, CacheWarnin
 
 /// Reads the bytes given to begin with, of either form.
 pub fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
-    let refused =
-        |why: &dyn std::fmt::Display| Error::settings(format!("invalid bootstrap bytes: {why}"));
+    read_snapshot_file(bytes, Some(identity))
+        .map_err(|why| Error::settings(format!("invalid bootstrap bytes: {why}")))
+}
+
+/// Reads a cache file or a JSON snapshot. Without an identity, it takes any environment and application.
+pub(crate) fn read_snapshot_file(
+    bytes: &[u8],
+    identity: Option<&Identity>,
+) -> Result<Restored, Box<dyn std::error::Error>> {
     if is_cache(bytes) {
-        let read = decode(bytes, identity).map_err(|e| refused(&e))?;
+        let read = decode_for(bytes, identity)?;
         let source = Source::Bootstrap;
         return Ok(Restored { source, ..read });
     }
-    let text = pennon_evaluator::decode_text(bytes).map_err(|e| refused(&e))?;
-    let answer =
-        readable::answer(text.as_bytes(), &identity.environment).map_err(|e| refused(&e))?;
+    let text = pennon_evaluator::decode_text(bytes)?;
+    let environment = match identity {
+        Some(identity) => identity.environment.clone(),
+        None => readable::environment_of(text.as_bytes())?,
+    };
+    let answer = readable::answer(text.as_bytes(), &environment)?;
     let config = match answer {
         readable::Answer::Full(config) => config,
         readable::Answer::Changes(delta) => {
@@ -214,16 +229,17 @@ pub fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error
                 "expected a full snapshot, found changes after version {}",
                 delta.from
             );
-            return Err(refused(&why));
+            return Err(why.into());
         }
         readable::Answer::Nothing { version } => {
-            return Err(refused(&format!(
+            let why = format!(
                 "expected a full snapshot, found a not-modified response for version {version}"
-            )));
+            );
+            return Err(why.into());
         }
     };
     Ok(Restored {
-        snapshot: Snapshot::load(&config).map_err(|e| refused(&e))?,
+        snapshot: Snapshot::load(&config)?,
         // Nothing in it says so; until a node has replaced it, nothing is added to it.
         cluster_id: None,
         bound: Duration::from_millis(Environment::STALENESS_BOUND_MS_DEFAULT),
@@ -238,7 +254,7 @@ enum Unfit {
     Other(CacheWarning),
 }
 
-fn read(body: &[u8], identity: &Identity) -> Result<Restored, Unfit> {
+fn read(body: &[u8], identity: Option<&Identity>) -> Result<Restored, Unfit> {
     let cut = || Unfit::Damaged("unexpected end of file".to_owned());
     let (written, rest) = body.split_first_chunk::<8>().ok_or_else(cut)?;
     let (len, mut rest) = rest.split_first_chunk::<4>().ok_or_else(cut)?;
@@ -274,11 +290,15 @@ fn read(body: &[u8], identity: &Identity) -> Result<Restored, Unfit> {
         let why = format!("the cache is for {found}, not {wanted}");
         Err(Unfit::Other(CacheWarning::new(fault, why)))
     };
-    if environment != identity.environment {
+    if let Some(identity) = identity
+        && environment != identity.environment
+    {
         let (found, wanted) = (environment.as_str(), identity.environment.as_str());
         return other(CacheFault::OtherEnvironment, found, wanted);
     }
-    if application != identity.application {
+    if let Some(identity) = identity
+        && application != identity.application
+    {
         let (found, wanted) = (name(&application), name(&identity.application));
         return other(CacheFault::OtherApplication, &found, &wanted);
     }

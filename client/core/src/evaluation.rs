@@ -72,7 +72,8 @@ impl std::fmt::Display for Reason {
 #[non_exhaustive]
 pub enum Getter {
     Any,
-    Boolean,
+    /// Has the caller's default, unless that is unknown or no boolean.
+    Boolean(Option<bool>),
     String,
     Integer,
     Number,
@@ -83,12 +84,23 @@ impl Getter {
     #[inline]
     pub fn numbered(number: u32) -> Getter {
         match number {
-            1 => Getter::Boolean,
+            1 => Getter::Boolean(None),
             2 => Getter::String,
             3 => Getter::Integer,
             4 => Getter::Number,
             5 => Getter::Object,
+            6 => Getter::Boolean(Some(false)),
+            7 => Getter::Boolean(Some(true)),
             _ => Getter::Any,
+        }
+    }
+
+    /// The argument of [`Page::with_default`].
+    #[inline]
+    pub fn boolean_default(self) -> Option<bool> {
+        match self {
+            Getter::Boolean(default) => default,
+            _ => None,
         }
     }
 
@@ -97,7 +109,7 @@ impl Getter {
     pub fn accept(self, value: ValueRef<'_>) -> Option<ValueRef<'_>> {
         let fits = match self {
             Getter::Any => true,
-            Getter::Boolean => value.as_bool().is_some(),
+            Getter::Boolean(_) => value.as_bool().is_some(),
             Getter::String => value.as_str().is_some(),
             Getter::Integer => value.as_i64().is_some() || value.as_u64().is_some(),
             Getter::Number => value.as_f64().is_some(),
@@ -369,6 +381,8 @@ pub struct Page<'a> {
     terms: Terms<'a>,
     /// Only the page of a pin has this.
     current: Option<&'a dyn CurrentSnapshot>,
+    /// The caller's default, during a boolean read.
+    default: Option<bool>,
 }
 
 /// The freshness of a page, and the instant at which it was judged.
@@ -385,6 +399,7 @@ impl<'a> Page<'a> {
             held,
             terms,
             current: None,
+            default: None,
         }
     }
 
@@ -395,6 +410,13 @@ impl<'a> Page<'a> {
             current: Some(current),
             ..self
         }
+    }
+
+    /// Makes the page for one boolean read, whose count has the caller's default.
+    #[doc(hidden)]
+    #[inline(always)]
+    pub fn with_default(self, default: Option<bool>) -> Page<'a> {
+        Page { default, ..self }
     }
 
     /// As `Client::evaluate`, borrowing the state.
@@ -485,7 +507,7 @@ impl<'a> Page<'a> {
         subject: &Subject,
         convert: impl FnOnce(ValueRef<'_>) -> Option<T>,
     ) -> (Evaluation<'a>, Option<T>) {
-        let page = Page::new(Some(&current), self.terms);
+        let page = Page::new(Some(&current), self.terms).with_default(self.default);
         let (outcome, value) = page.read(page.judge(), flag, subject, convert);
         let held = HeldRef::owned(current);
         (Evaluation { held, outcome }, value)
@@ -509,9 +531,12 @@ impl<'a> Page<'a> {
             is_wrong_type: false,
         };
         let Some(held) = self.held else {
-            counts.read_without_snapshot(flag);
+            counts.read_without_snapshot(flag, self.default);
             return (outcome, None);
         };
+        if let Some(log) = self.terms.exposures.read_log() {
+            log.add(flag, subject);
+        }
         if counts.proposals.are_active() {
             observe(
                 held,
@@ -530,7 +555,14 @@ impl<'a> Page<'a> {
         outcome.decision = decision;
         if self.gives_default(held, decision, outcome.freshness) {
             outcome.reason = Reason::Stale;
-            counts.read(snapshot, flag, hash, decision, ReadResult::Default);
+            counts.read(
+                snapshot,
+                flag,
+                hash,
+                decision,
+                ReadResult::Default,
+                self.default,
+            );
             return (outcome, None);
         }
         outcome.reason = Reason::Decided(decision.reason());
@@ -549,7 +581,7 @@ impl<'a> Page<'a> {
                 .exposures
                 .due(snapshot, decision, subject, outcome.at);
         }
-        counts.read(snapshot, flag, hash, decision, result);
+        counts.read(snapshot, flag, hash, decision, result, self.default);
         counts.attribute(snapshot, hash, decision, &fault);
         (outcome, value)
     }
@@ -637,7 +669,8 @@ impl<'a> Page<'a> {
     /// As `Client::bool`.
     #[inline]
     pub fn bool(&self, flag: &str, subject: &Subject, default: bool) -> bool {
-        let value = self.value_as(flag, subject, |value| value.as_bool());
+        let page = self.with_default(Some(default));
+        let value = page.value_as(flag, subject, |value| value.as_bool());
         value.unwrap_or(default)
     }
 

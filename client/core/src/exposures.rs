@@ -12,6 +12,7 @@
 //!
 //! Outcomes share the queue, so that they never overtake the exposure that preceded them.
 
+mod ids;
 mod lately;
 mod losses;
 mod queue;
@@ -38,6 +39,7 @@ use self::queue::{Producer, Slot};
 use self::uploads::{Settled, Uploads};
 use crate::platform::clock::Clock;
 use crate::platform::process::Process;
+use crate::testing::{Read, ReadLog};
 use crate::usage::{Counts, shortened};
 
 /// For how long the same exposure is not recorded again: subject, flag, variant, experiment, unit and the version
@@ -101,6 +103,9 @@ pub struct OutcomeEvent {
     /// What the event was about. Only those that a metric or an experiment names leave the process.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
+    /// The id as the application gave it, such as an order's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
 }
 
 /// The strings, numbers and booleans of a subject, for the clients whose host passes an outcome's attributes as one.
@@ -148,6 +153,8 @@ pub struct ExposureCounters {
 /// What evaluations record: exposures, and their counts.
 pub struct Recorder {
     counts: Counts,
+    /// Only a test client has this.
+    read_log: OnceLock<ReadLog>,
     mode: Exposures,
     /// Whether nodes take exposures, as far as is known.
     taken: AtomicBool,
@@ -190,6 +197,7 @@ impl Recorder {
         let (queue, waiting) = queue::new(capacity);
         let recorder = Recorder {
             counts: Counts::default(),
+            read_log: OnceLock::new(),
             mode,
             taken: AtomicBool::new(true),
             host: OnceLock::new(),
@@ -213,6 +221,21 @@ impl Recorder {
     #[inline]
     pub fn counts(&self) -> &Counts {
         &self.counts
+    }
+
+    /// Lists every read from now on, for a test client.
+    pub fn log_reads(&self) {
+        self.read_log.get_or_init(ReadLog::default);
+    }
+
+    /// The latest 10,000 reads of single flags since [`Recorder::log_reads`], oldest first.
+    pub fn reads(&self) -> Vec<Read> {
+        self.read_log().map_or_else(Vec::new, ReadLog::to_vec)
+    }
+
+    #[inline(always)]
+    pub(crate) fn read_log(&self) -> Option<&ReadLog> {
+        self.read_log.get()
     }
 
     /// Sets the value of `$host` for subjects without one. It is cut like the name that nodes are told.
@@ -306,6 +329,18 @@ impl Recorder {
         metric: &str,
         subject: &Subject,
         value: Option<f64>,
+        attributes: BTreeMap<String, String>,
+    ) {
+        self.track_once(metric, subject, "", value, attributes);
+    }
+
+    /// The same with an id, which nodes count once for each metric. If it is empty, the upload generates one.
+    pub fn track_once(
+        &self,
+        metric: &str,
+        subject: &Subject,
+        id: &str,
+        value: Option<f64>,
         mut attributes: BTreeMap<String, String>,
     ) {
         attributes.retain(|_, text| text.len() <= ATTRIBUTE_LEN_MAX);
@@ -320,6 +355,7 @@ impl Recorder {
             subject_key: subject.key().to_owned(),
             value,
             attributes,
+            id: (!id.is_empty()).then(|| id.to_owned()),
         };
         self.push(slot, Event::Outcome(event));
     }

@@ -37,7 +37,6 @@ pub struct Origin(HeaderMap);
 
 impl Origin {
     pub fn new(language: &str, service: Option<&str>, host: Option<&str>) -> Origin {
-        let encoded = |name: &str| segment(shortened(name)).to_string();
         let agent = format!("pennon-{language}/{}", env!("CARGO_PKG_VERSION"));
         let mut headers = HeaderMap::new();
         for (name, value) in [
@@ -51,6 +50,14 @@ impl Origin {
             }
         }
         Origin(headers)
+    }
+
+    /// Takes the result of [`service_version`](crate::settings::service_version).
+    pub fn service_version(mut self, version: Option<&str>) -> Origin {
+        if let Some(Ok(value)) = version.map(encoded).map(HeaderValue::try_from) {
+            self.0.insert("pennon-service-version", value);
+        }
+        self
     }
 
     pub fn on_demand(mut self, is_on_demand: bool) -> Origin {
@@ -75,6 +82,11 @@ impl Origin {
         request.headers.extend(self.0.clone());
         request
     }
+}
+
+/// A name as the value of a header.
+fn encoded(name: &str) -> String {
+    segment(shortened(name)).to_string()
 }
 
 /// What became of a report.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::Uri;
 use pennon_evaluator::{EnvironmentKey, FlagKey};
+use percent_encoding::percent_decode_str;
 
 use crate::cache::Identity;
 use crate::error::Error;
@@ -100,6 +101,22 @@ pub fn with_fallbacks<'a>(
             .filter(is_new)
             .filter(|_| !urls.is_empty()),
     )
+}
+
+/// The program's version: the option, or else `service.version` in the value of `OTEL_RESOURCE_ATTRIBUTES`.
+pub fn service_version(option: Option<&str>, resource_attributes: Option<&str>) -> Option<String> {
+    if let Some(version) = option.filter(|version| !version.trim().is_empty()) {
+        return Some(version.to_owned());
+    }
+    // As in OpenTelemetry's SDKs, the last entry with a key wins.
+    let entries = resource_attributes?.rsplit(',');
+    let mut pairs = entries.filter_map(|entry| entry.split_once('='));
+    let (_, encoded) = pairs.find(|(key, _)| key.trim() == "service.version")?;
+    let version = percent_decode_str(encoded.trim()).decode_utf8_lossy();
+    if version.trim().is_empty() {
+        return None;
+    }
+    Some(version.into_owned())
 }
 
 /// Checks the number of endpoints.

@@ -1,14 +1,20 @@
-//! Compiles flags that a test sets from code into a real snapshot.
+//! Compiles flags that a test sets from code into a real snapshot, on top of those of a snapshot file.
 
-use std::collections::BTreeMap;
+mod reads;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pennon_evaluator::{
     AgeBound, ConfigSnapshot, EncodedState, EnvironmentKey, Extended, FlagConfig, FlagKey, Limits,
-    NoReferences, Snapshot, TargetingPolicy, Version,
+    NoReferences, Snapshot, StateKey, TargetingPolicy, Version,
 };
 use serde_json::{Map, Value, json};
 
+pub use self::reads::Read;
+pub(crate) use self::reads::ReadLog;
+use crate::cache;
+use crate::error::Error;
 use crate::snapshot::held::{ClientSnapshot, Source};
 
 /// The staleness bound, and an age beyond it.
@@ -20,6 +26,10 @@ pub struct State {
     pub flags: BTreeMap<FlagKey, Flag>,
     pub version: u64,
     pub stale: bool,
+    /// The content of a snapshot file. Each of `flags` replaces its flag of that key.
+    pub file: Option<ConfigSnapshot>,
+    /// The flags of the file that the test has removed.
+    pub removed: BTreeSet<FlagKey>,
 }
 
 #[derive(Clone, Default)]
@@ -31,15 +41,45 @@ pub struct Flag {
 }
 
 impl State {
+    /// Starts from the bytes that `bootstrap` takes, of any environment and application.
+    pub fn from_snapshot(bytes: &[u8]) -> Result<State, Error> {
+        let restored = cache::read_snapshot_file(bytes, None)
+            .map_err(|why| Error::settings(format!("invalid snapshot file: {why}")))?;
+        Ok(State {
+            version: restored.snapshot.version().get(),
+            file: Some(restored.snapshot.to_config_snapshot()),
+            ..State::default()
+        })
+    }
+
     pub fn load(&self) -> Result<Snapshot, String> {
-        let environment = EnvironmentKey::try_from("test").map_err(|e| e.to_string())?;
-        let flags = self.flags.iter();
-        let states: Result<Vec<EncodedState>, String> = flags
-            .map(|(key, flag)| flag.state(key, &environment))
-            .collect();
+        let environment = match &self.file {
+            Some(file) => file.environment().clone(),
+            None => EnvironmentKey::try_from("test").map_err(|e| e.to_string())?,
+        };
+        let hidden = self.flags.keys().chain(&self.removed);
+        let hidden: BTreeSet<StateKey> = hidden.map(StateKey::flag).collect();
+        let mut states = Vec::new();
+        if let Some(file) = &self.file {
+            states = file.states().to_vec();
+            states.retain(|state| !hidden.contains(state.state_key()));
+        }
+        for (key, flag) in &self.flags {
+            states.push(flag.state(key, &environment, &self.variants_in_file(key)?)?);
+        }
         let version = Version::new(self.version).unwrap_or(Version::MAX);
-        let config = ConfigSnapshot::new(environment, version, states?);
+        let config = ConfigSnapshot::new(environment, version, states);
         Snapshot::load(&config.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
+    }
+
+    /// The variants that the file has for a flag, by name.
+    fn variants_in_file(&self, flag: &FlagKey) -> Result<Map<String, Value>, String> {
+        let key = StateKey::flag(flag);
+        let Some(state) = self.file.as_ref().and_then(|file| file.state(&key)) else {
+            return Ok(Map::new());
+        };
+        let mut state = state.to_json().map_err(|e| e.to_string())?;
+        serde_json::from_value(state["variants"].take()).map_err(|e| e.to_string())
     }
 
     pub fn hold(&self, snapshot: Snapshot) -> ClientSnapshot {
@@ -57,7 +97,12 @@ impl State {
 
 impl Flag {
     /// Compiles the flag: a variant for everybody, and one for each subject.
-    fn state(&self, key: &FlagKey, environment: &EnvironmentKey) -> Result<EncodedState, String> {
+    fn state(
+        &self,
+        key: &FlagKey,
+        environment: &EnvironmentKey,
+        variants_in_file: &Map<String, Value>,
+    ) -> Result<EncodedState, String> {
         let first = self.value.as_ref().or(self.by_subject.values().next());
         let (value_type, neutral) = match first {
             Some(Value::Bool(_)) => ("boolean", json!(false)),
@@ -68,17 +113,30 @@ impl Flag {
             other => return Err(format!("{key}: unsupported flag value {other:?}")),
         };
         let mut variants = Map::new();
-        variants.insert("value".to_owned(), self.value.clone().unwrap_or(neutral));
-        let mut targets = Vec::new();
+        let mut add_variant = |own_name: String, value: &Value| {
+            // The file's flags name the variants of their prerequisites, so a value keeps the name that it has there.
+            let in_file = variants_in_file.iter().find(|(_, found)| *found == value);
+            let mut name = in_file.map_or(own_name, |(name, _)| name.clone());
+            while in_file.is_none() && variants_in_file.contains_key(&name) {
+                name += "-set";
+            }
+            variants.insert(name.clone(), value.clone());
+            name
+        };
+        let common = add_variant("value".to_owned(), self.value.as_ref().unwrap_or(&neutral));
+        let mut subjects: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (n, (subject, value)) in self.by_subject.iter().enumerate() {
-            let variant = format!("value-{n}");
-            targets.push(json!({"variant": variant, "subjects": [subject]}));
-            variants.insert(variant, value.clone());
+            let variant = add_variant(format!("value-{n}"), value);
+            subjects.entry(variant).or_default().push(subject);
         }
+        let targets: Vec<Value> = subjects
+            .iter()
+            .map(|(variant, subjects)| json!({"variant": variant, "subjects": subjects}))
+            .collect();
         let config = json!({
-            "type": value_type, "variants": variants, "off_variant": "value", "track": self.track,
+            "type": value_type, "variants": variants, "off_variant": common, "track": self.track,
         });
-        let default = json!({"variant": "value"});
+        let default = json!({"variant": common});
         let policy = json!({"enabled": true, "targets": targets, "default": default});
         let faults = |faults: Vec<pennon_evaluator::Fault>| {
             let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();

@@ -55,7 +55,6 @@ pub(crate) struct Shared {
     pub(crate) count_flusher: Option<CountFlusher>,
     /// Only a test client has this.
     pub(crate) collected: Option<std::sync::Mutex<Collected>>,
-    late_outcome_warning: Once,
     current: Current,
     for_pins: Arc<SharedWithPins>,
     /// The state as it was when its version or content last changed; none before the first snapshot.
@@ -73,6 +72,39 @@ struct SharedWithPins {
     policy: StalePolicy,
     exposures: Arc<Recorder>,
     current: ArcSwapOption<ClientSnapshot>,
+    ended: watch::Receiver<bool>,
+    late_outcome_warning: Once,
+}
+
+impl SharedWithPins {
+    fn track(
+        &self,
+        metric: &str,
+        subject: &Subject,
+        id: impl fmt::Display,
+        value: Option<f64>,
+        attributes: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
+    ) {
+        if *self.ended.borrow() {
+            self.late_outcome_warning.call_once(|| {
+                emit!(
+                    warn,
+                    metric = metric,
+                    "outcomes are dropped, because the client has stopped"
+                )
+            });
+        }
+        let attributes = attributes
+            .into_iter()
+            .map(|(name, text)| (name.into(), text.to_string()));
+        self.exposures.track_once(
+            metric,
+            subject,
+            &id.to_string(),
+            value,
+            attributes.collect(),
+        );
+    }
 }
 
 /// Owned by the background task. Tells the clients when it ends, even by a panic or with its runtime.
@@ -98,11 +130,14 @@ impl Shared {
         // The Python client recognizes the target.
         let warn = |warning: &str| emit!(warn, target: "pennon_client::evaluation", "{warning}");
         first.exposures.counts().warn_with(warn);
+        let ended = watch::Sender::new(false);
         let for_pins = SharedWithPins {
             clock: Arc::clone(&clock),
             policy,
             exposures: Arc::clone(&first.exposures),
             current: ArcSwapOption::empty(),
+            ended: ended.subscribe(),
+            late_outcome_warning: Once::new(),
         };
         Shared {
             clock,
@@ -111,12 +146,11 @@ impl Shared {
             exposures: Arc::clone(&first.exposures),
             count_flusher: None,
             collected: None,
-            late_outcome_warning: Once::new(),
             current: Current::default(),
             for_pins: Arc::new(for_pins),
             changed: watch::Sender::new(None),
             initial: first.clone(),
-            ended: watch::Sender::new(false),
+            ended,
             reports: watch::Sender::new(first),
         }
     }
@@ -611,21 +645,41 @@ impl Client {
         value: impl Into<Option<f64>>,
         attributes: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
     ) {
-        if *self.shared.ended.borrow() {
-            self.shared.late_outcome_warning.call_once(|| {
-                emit!(
-                    warn,
-                    metric = metric,
-                    "outcomes are dropped, because the client has stopped"
-                )
-            });
-        }
-        let attributes = attributes
-            .into_iter()
-            .map(|(name, text)| (name.into(), text.to_string()));
-        self.shared
-            .exposures
-            .track_with(metric, subject, value.into(), attributes.collect());
+        self.track_once_with(metric, subject, "", value, attributes);
+    }
+
+    /// Records an outcome that counts once, however often and from whichever process or page it is tracked with this id.
+    ///
+    /// Each metric has its own ids. A node rejects an id that comes again with another subject or value. An empty id is
+    /// the same as none.
+    ///
+    /// ```
+    /// use pennon_client::{Subject, testing::TestClient};
+    /// let (test, user) = (TestClient::new(), Subject::new("user-42"));
+    /// test.track_once("purchase", &user, "order-1001", 49.9);
+    /// assert_eq!(test.outcomes()[0].id.as_deref(), Some("order-1001"));
+    /// ```
+    pub fn track_once(
+        &self,
+        metric: &str,
+        subject: &Subject,
+        id: impl fmt::Display,
+        value: impl Into<Option<f64>>,
+    ) {
+        self.track_once_with(metric, subject, id, value, [("", ""); 0]);
+    }
+
+    /// As [`Client::track_once`], with the attributes of [`Client::track_with`].
+    pub fn track_once_with(
+        &self,
+        metric: &str,
+        subject: &Subject,
+        id: impl fmt::Display,
+        value: impl Into<Option<f64>>,
+        attributes: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
+    ) {
+        let shared = &self.shared.for_pins;
+        shared.track(metric, subject, id, value.into(), attributes);
     }
 
     /// Sends the exposures and outcomes recorded so far, waits until nodes have accepted or rejected each, and

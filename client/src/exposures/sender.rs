@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use pennon_client_core::{request, response};
-use rand::rngs::StdRng;
+use rand::rngs::{StdRng, SysRng};
+use rand::{SeedableRng, TryRng};
 use tokio::time::Instant;
 
 use super::uploads::{Answer, Upload, UploadId, Uploads};
@@ -82,6 +83,8 @@ struct Open {
 /// The sending end of a client. Dropping it closes its connection.
 pub(crate) struct Sender {
     uploads: Uploads,
+    /// Whether ids must be repeatable, for a simulation.
+    is_seeded: bool,
     recorder: Arc<Recorder>,
     waiting: Queue,
     losses: LossLog,
@@ -107,12 +110,14 @@ impl Sender {
         mode: Exposures,
         capacity: usize,
         destination: Destination,
-        rng: StdRng,
+        seed: Option<u64>,
         clock: Arc<dyn Clock>,
     ) -> Sender {
         let (recorder, waiting) = Recorder::with_capacity(mode, clock, capacity);
+        let rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64); // I10
         Sender {
             uploads: Uploads::new(destination.endpoints.len(), rng),
+            is_seeded: seed.is_some(),
             recorder: Arc::new(recorder),
             waiting,
             losses: LossLog::default(),
@@ -142,6 +147,14 @@ impl Sender {
     pub(crate) fn set_token(&mut self, token: &Token) {
         self.destination.token = token.header().cloned();
         self.uploads.hurry();
+    }
+
+    fn renew_id_prefix(&mut self) {
+        let mut random = [0; 16];
+        // If the operating system fails, the last prefix still gives this process unique ids.
+        if SysRng.try_fill_bytes(&mut random).is_ok() {
+            self.uploads.renew_prefix(u128::from_le_bytes(random));
+        }
     }
 
     fn log_losses(&mut self, now: Duration) {
@@ -195,6 +208,9 @@ impl Sender {
         }
         if let Some((upload, answer)) = self.answered.take() {
             self.uploads.landed(upload, answer, now);
+        }
+        if !self.is_seeded && self.uploads.have_room() && !self.waiting.is_empty() {
+            self.renew_id_prefix();
         }
         while self.uploads.have_room()
             && let Some(event) = self.waiting.try_recv()
@@ -351,7 +367,6 @@ fn meaning(unsettled: Unsettled) -> Result<Answer, Unsettled> {
 
 #[cfg(test)]
 mod tests {
-    use rand::SeedableRng;
 
     use super::*;
     use crate::net::endpoint::TcpConnector;
@@ -364,12 +379,11 @@ mod tests {
             environment: "production".to_owned(),
             token: None,
         };
-        let rng = StdRng::seed_from_u64(1);
         let mut sender = Sender::new(
             Exposures::Automatic,
             100,
             destination,
-            rng,
+            Some(1),
             Arc::new(crate::BootClock),
         );
         let ms = Duration::from_millis;

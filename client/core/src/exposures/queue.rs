@@ -115,6 +115,7 @@ fn text_len(event: &Event) -> u64 {
                 .flat_map(|(name, text)| [name, text]);
             let texts = [&outcome.metric, &outcome.subject_key]
                 .into_iter()
+                .chain(&outcome.id)
                 .chain(attributes);
             texts.map(String::len).sum()
         }

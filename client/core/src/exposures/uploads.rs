@@ -14,12 +14,12 @@
 //!
 //! Before a batch whose outcomes have attributes, an empty one asks the node which of them it stores. No other is sent.
 //!
-//! Ids are 128 bits of the injected randomness and a number: no clock, no name of a host (D10).
+//! Generated ids are 128 bits of the injected randomness and a number: no clock, no name of a host (D10).
 //!
 //! Left out: the queue (`exposures.rs`), connections (`sender.rs`).
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, UNIX_EPOCH};
 
 use pennon_evaluator::Code;
@@ -28,7 +28,7 @@ use rand::rngs::StdRng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Event, Queued};
+use super::{Event, Queued, ids};
 
 /// The most events of a batch; nodes take a thousand.
 pub(super) const BATCH_LEN_MAX: usize = 1_000;
@@ -173,8 +173,8 @@ impl Numbered {
 #[derive(Debug)]
 pub struct Uploads {
     rng: StdRng,
-    /// What all ids of this client begin with.
-    prefix: String,
+    /// What the next generated ids begin with.
+    prefix: u128,
     /// Events numbered so far.
     numbered: u64,
     uploads: u64,
@@ -202,7 +202,7 @@ impl Uploads {
     /// Begins without events. There is at least one endpoint.
     pub fn new(endpoints: usize, mut rng: StdRng) -> Uploads {
         Uploads {
-            prefix: format!("{:032x}", rng.random::<u128>()), // I10
+            prefix: rng.random(), // I10
             numbered: 0,
             uploads: 0,
             endpoint: rng.random_range(0..endpoints.max(1)),
@@ -224,6 +224,14 @@ impl Uploads {
     /// Sends to this endpoint from now on, until it fails.
     pub fn select(&mut self, endpoint: usize) {
         self.endpoint = endpoint;
+    }
+
+    /// Sets what the next generated ids begin with. Events that were added keep theirs.
+    ///
+    /// Call it with new randomness from the operating system before adding events. Processes that are restored from one
+    /// memory image, as with Lambda's SnapStart, share every generator that was seeded earlier.
+    pub fn renew_prefix(&mut self, random: u128) {
+        self.prefix = random; // I10
     }
 
     /// What became of everything so far.
@@ -266,19 +274,24 @@ impl Uploads {
             self.settled.dropped += 1;
             return;
         }
-        self.numbered += 1;
-        let id = format!("{}-{}", self.prefix, self.numbered);
         // A clock that was never set, or that RFC 3339 cannot express, leaves the time to the node.
         let is_plausible = |since: Duration| (1 << 30..1 << 37).contains(&since.as_secs());
         let time = time.filter(|time| time.duration_since(UNIX_EPOCH).is_ok_and(is_plausible));
         let at = time.map(|time| humantime::format_rfc3339_millis(time).to_string());
         let mut withheld = BTreeMap::new();
+        let mut own_id = None;
         let mut sent = Cow::Borrowed(event);
-        if matches!(event, Event::Outcome(outcome) if !outcome.attributes.is_empty())
+        if matches!(event, Event::Outcome(outcome) if !outcome.attributes.is_empty() || outcome.id.is_some())
             && let Event::Outcome(outcome) = sent.to_mut()
         {
             withheld = std::mem::take(&mut outcome.attributes);
+            own_id = outcome.id.take();
         }
+        self.numbered += 1;
+        let id = match own_id {
+            Some(id) => ids::encoded(&id),
+            None => format!("{:032x}-{}", self.prefix, self.numbered),
+        };
         // Texts, numbers and nothing else: it cannot fail.
         let json = serde_json::to_string(&Sent {
             id: &id,
@@ -442,13 +455,17 @@ impl Uploads {
 
     /// Takes out what has an outcome, or amends it; says whether that was anything.
     fn settle(&mut self, outcomes: &[Outcome]) -> bool {
-        let by_id: BTreeMap<&str, &Outcome> =
-            outcomes.iter().map(|one| (one.id.as_str(), one)).collect();
+        // One order's id can be in a batch for several metrics. Its results come in the order of its events.
+        let mut by_id: BTreeMap<&str, VecDeque<&Outcome>> = BTreeMap::new();
+        for outcome in outcomes {
+            by_id.entry(&outcome.id).or_default().push_back(outcome);
+        }
         let before = self.batch.len();
         let settled = &mut self.settled;
         let mut is_amended = false;
         self.batch.retain_mut(|event| {
-            let Some(found) = by_id.get(event.id.as_str()) else {
+            let results = by_id.get_mut(event.id.as_str());
+            let Some(found) = results.and_then(VecDeque::pop_front) else {
                 return true; // I10
             };
             let code = found.code.as_deref().and_then(Code::parse);

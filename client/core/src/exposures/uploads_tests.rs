@@ -241,6 +241,7 @@ fn a_batch_with_an_outcome_goes_to_the_events_route() {
         metric: "m".into(),
         subject_key: "s".into(),
         value: None,
+        id: None,
         attributes: BTreeMap::new(),
     };
     uploads.add(
@@ -334,6 +335,7 @@ fn only_the_attributes_that_a_node_names_are_sent() {
             metric: "m".into(),
             subject_key: "s".into(),
             value: None,
+            id: None,
             attributes: attributes
                 .map(|(name, text)| (name.into(), text.into()))
                 .into(),

@@ -32,8 +32,7 @@ pub enum Answer {
 
 /// Reads the answer to `GET …/snapshot`, with or without `?since=`.
 pub fn answer(text: &[u8], environment: &EnvironmentKey) -> Result<Answer, Error> {
-    let shown: Map<String, Value> =
-        serde_json::from_slice(text).map_err(|e| wrong(&format!("no JSON object: {e}")))?;
+    let shown = object(text)?;
     let found: EnvironmentKey = field(&shown, "environment")?;
     if found != *environment {
         let why = format!("it is for environment {found}, not {environment}");
@@ -47,6 +46,20 @@ pub fn answer(text: &[u8], environment: &EnvironmentKey) -> Result<Answer, Error
         }),
         Some(_) => Err(wrong("unsupported intent")),
     }
+}
+
+/// Reads which environment such an answer is for.
+pub(crate) fn environment_of(text: &[u8]) -> Result<EnvironmentKey, Error> {
+    let shown = object(text)?;
+    // `curl -o` also saves the response to a request that failed.
+    if let Some(Value::String(detail)) = shown.get("detail") {
+        return Err(wrong(&format!("it is an error response: {detail}")));
+    }
+    field(&shown, "environment")
+}
+
+fn object(text: &[u8]) -> Result<Map<String, Value>, Error> {
+    serde_json::from_slice(text).map_err(|e| wrong(&format!("no JSON object: {e}")))
 }
 
 fn full(shown: &Map<String, Value>, environment: &EnvironmentKey) -> Result<ConfigSnapshot, Error> {

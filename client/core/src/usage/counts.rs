@@ -47,6 +47,12 @@ impl ReadResult {
     }
 }
 
+/// Tells reads with different defaults apart, above the bits of [`ReadResult::hash`].
+#[inline(always)]
+fn default_hash(default: Option<bool>) -> u64 {
+    default.map_or(0, |default| (1 + u64::from(default)) << 24)
+}
+
 /// An entry of a report, without its count.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Key {
@@ -54,12 +60,23 @@ pub(crate) struct Key {
     pub(crate) result: ReadResult,
     #[serde(skip_serializing_if = "SmolStr::is_empty")]
     name: SmolStr,
+    /// The caller's default, if it was a boolean read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    default: Option<bool>,
 }
 
 impl Key {
     pub(crate) fn new(flag: Arc<str>, result: ReadResult, name: &str) -> Key {
-        let name = name.into();
-        Key { flag, result, name }
+        Key {
+            flag,
+            result,
+            name: name.into(),
+            default: None,
+        }
+    }
+
+    fn with_default(self, default: Option<bool>) -> Key {
+        Key { default, ..self }
     }
 }
 
@@ -122,13 +139,15 @@ impl Counts {
         flag_hash: Option<u64>,
         decision: Decision,
         result: ReadResult,
+        default: Option<bool>,
     ) {
         let Some(flag_hash) = flag_hash else {
-            return self.add_unknown(&self.unknown, flag, result);
+            return self.add_unknown(&self.unknown, flag, result, default);
         };
-        let hash = flag_hash ^ result.hash() ^ u64::from(decision.variant_index());
+        let variant = u64::from(decision.variant_index());
+        let hash = flag_hash ^ result.hash() ^ default_hash(default) ^ variant;
         if !self.known.add_again(hash) {
-            self.add_known(snapshot, decision, hash, result, None);
+            self.add_known(snapshot, decision, hash, result, None, default);
         }
     }
 
@@ -151,12 +170,12 @@ impl Counts {
                 true => ReadResult::MissingAttribute,
                 false => ReadResult::WrongAttributeType,
             };
-            self.add_known(snapshot, decision, hash, result, Some(fault.name));
+            self.add_known(snapshot, decision, hash, result, Some(fault.name), None);
         }
     }
 
-    pub(crate) fn read_without_snapshot(&self, flag: &str) {
-        self.add_unknown(&self.not_ready, flag, ReadResult::Default);
+    pub(crate) fn read_without_snapshot(&self, flag: &str, default: Option<bool>) {
+        self.add_unknown(&self.not_ready, flag, ReadResult::Default, default);
     }
 
     pub(crate) fn bulk_read(&self) {
@@ -171,6 +190,7 @@ impl Counts {
         hash: u64,
         result: ReadResult,
         attribute: Option<&str>,
+        default: Option<bool>,
     ) {
         let capacity = || CAPACITY_MIN.max(3 * snapshot.flags().count());
         self.known.add(hash, &capacity, &|| {
@@ -179,17 +199,21 @@ impl Counts {
             let variant = snapshot
                 .variant_of(decision)
                 .filter(|_| result == ReadResult::Variant);
-            self.first_read(Key::new(flag, result, attribute.or(variant).unwrap_or("")))
+            let key = Key::new(flag, result, attribute.or(variant).unwrap_or(""));
+            self.first_read(key.with_default(default))
         });
     }
 
     #[inline(never)]
-    fn add_unknown(&self, table: &Table, flag: &str, result: ReadResult) {
-        let hash = Snapshot::key_hash(flag) ^ result.hash();
+    fn add_unknown(&self, table: &Table, flag: &str, result: ReadResult, default: Option<bool>) {
+        let hash = Snapshot::key_hash(flag) ^ result.hash() ^ default_hash(default);
         if table.add_again(hash) {
             return;
         }
-        let key = || self.first_read(Key::new(shortened(flag).into(), result, ""));
+        let key = || {
+            let key = Key::new(shortened(flag).into(), result, "");
+            self.first_read(key.with_default(default))
+        };
         if !table.try_add(hash, &|| CAPACITY_MIN, &key) {
             self.lost.fetch_add(1, Relaxed);
         }
