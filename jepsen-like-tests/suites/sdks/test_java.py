@@ -1,8 +1,11 @@
 """What is specific to the Java client: JVM exit, file locks, the provider and the manual."""
 
+import http.client
 import json
 import re
+import socket
 import subprocess
+import zipfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,6 +16,7 @@ from rig.documents import when
 from rig.processes import ROOT, WORK, until
 
 Connect = Callable[..., Any]
+JARS = WORK / "sdks/java/target/dependency"
 pytestmark = pytest.mark.parametrize("connect", ["java"], indirect=True)
 
 
@@ -97,6 +101,70 @@ def test_a_node_replaces_a_bootstrap_without_pattern_tables(
     assert client.status()["needs_upgrade"] == []
 
 
+def test_an_outcome_with_an_id_counts_once(cluster: Cluster, connect: Connect) -> None:
+    cluster.metric("purchase")
+    cluster.metric("revenue")
+    for _ in range(2):
+        client = connect(cluster.urls)
+        for _ in range(2):
+            for metric in ["purchase", "revenue", "purchase"]:
+                client.track(metric, "ada", 49.9, None, "INV/2026.1")
+            client.track("purchase", "bob", None, None, 1042)
+            assert client.flush(60) == 0
+        status = client.status()
+        assert (status["events_recorded"], status["events_sent"]) == (8, 8)
+    # A page makes the same hash of this id, as provider.test.mjs shows.
+    assert sorted((one["metric"], one["id"]) for one in cluster.events()) == [
+        ("purchase", "1042"),
+        ("purchase", "1303279942-2363963904"),
+        ("revenue", "1303279942-2363963904"),
+    ]
+
+
+def test_a_rejected_outcome_spares_another_with_its_id(
+    cluster: Cluster, connect: Connect
+) -> None:
+    cluster.metric("purchase")
+    client = connect(cluster.urls)
+    client.track("no-such-metric", "ada", None, None, "order-1")
+    client.track("purchase", "ada", None, None, "order-1")
+    assert client.flush(60) == 1
+    assert [one["metric"] for one in cluster.events()] == ["purchase"]
+
+
+@pytest.mark.parametrize(
+    ("attributes", "header"), [("a=b, service.version=2.4+7", "2.4%2B7"), ("a=b", None)]
+)
+def test_the_service_version_comes_from_opentelemetry(
+    connect: Connect,
+    monkeypatch: pytest.MonkeyPatch,
+    attributes: str,
+    header: str | None,
+) -> None:
+    monkeypatch.setenv("OTEL_RESOURCE_ATTRIBUTES", attributes)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(60)
+        url = f"http://127.0.0.1:{server.getsockname()[1]}"
+        connect([url], service="shop", connect_timeout=None)
+        connection, _ = server.accept()
+        with connection, connection.makefile("rb") as request:
+            request.readline()
+            headers = http.client.parse_headers(request)
+    assert headers["Pennon-Service"] == "shop"
+    assert headers["Pennon-Service-Version"] == header
+
+
+@pytest.mark.parametrize("artifact", ["pennon-client", "pennon-openfeature"])
+def test_a_jar_loads_no_resource(connect: Connect, artifact: str) -> None:
+    """A native image omits resources."""
+    [path] = JARS.glob(f"{artifact}-*.jar")
+    with zipfile.ZipFile(path) as jar:
+        classes = [name for name in jar.namelist() if name.endswith(".class")]
+        loader = re.compile(rb"get(System)?Resource|ResourceBundle|ServiceLoader")
+        assert classes
+        assert [name for name in classes if loader.search(jar.read(name))] == []
+
+
 def test_the_examples_of_the_manual_run(
     cluster: Cluster, connect: Connect, tmp_path: Path
 ) -> None:
@@ -115,7 +183,15 @@ def test_the_examples_of_the_manual_run(
           }}
         }}""")
     cluster.flag("checkout.new-ui", when("country", "in", "DE"))
-    jars = f"{WORK}/sdks/java/target/dependency/*"
+    cluster.metric("purchase")
+    limits = {"on": {"rows": 50, "seconds": 2}, "off": {}}
+    cluster.flag("search.limits", type="json", variants=limits)
+    _, snapshot = cluster.request("GET", "/v1/environments/production/snapshot")
+    (tmp_path / "flags.json").write_text(json.dumps(snapshot))
+    jars = f"{JARS}/*"
     command = ["java", "-ea", "-XX:TieredStopAtLevel=1", "-cp", jars, "Manual.java"]
     printed = subprocess.check_output(command, cwd=tmp_path, text=True)
-    assert printed.splitlines() == ["new checkout", "RULE_MATCH true"]
+    *lines, details = printed.splitlines()
+    assert lines == ["new checkout", "RULE_MATCH true", "Limits[rows=50, seconds=2]"]
+    assert json.loads(details)["reason"] == "RULE_MATCH"
+    assert [one["id"] for one in cluster.events()] == ["order-1001"]

@@ -27,7 +27,7 @@
     <!-- An old release on purpose: the client must run beside any. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
-      <artifactId>jackson-core</artifactId>
+      <artifactId>jackson-databind</artifactId>
       <version>2.15.4</version>
     </dependency>
     <!-- The SDK's classes use these annotations, and javac's lint looks for them. -->

@@ -98,14 +98,24 @@ public class Client extends Flags implements AutoCloseable {
     return new Pin(this);
   }
 
+  /** A {@link #pin} with this subject, which can also track its outcomes. One for each request. */
+  public SubjectFlags forSubject(Subject subject) {
+    return new SubjectFlags(this, subject);
+  }
+
+  /** As {@link #forSubject(Subject)}, for a subject without attributes. */
+  public SubjectFlags forSubject(String subjectKey) {
+    return forSubject(Subject.of(subjectKey));
+  }
+
   /** Queues an outcome for experiments. An invalid one counts as dropped. */
   public void track(String metric, Subject subject) {
-    recorder.track(metric, attributes(subject).key(), null, null);
+    recorder.track(metric, attributes(subject).key(), null, null, null);
   }
 
   /** As {@link #track(String, Subject)}, with the value for a sum metric. */
   public void track(String metric, Subject subject, double value) {
-    recorder.track(metric, attributes(subject).key(), value, null);
+    recorder.track(metric, attributes(subject).key(), value, null, null);
   }
 
   /**
@@ -113,12 +123,29 @@ public class Client extends Flags implements AutoCloseable {
    * experiment's unit names are sent.
    */
   public void track(String metric, Subject subject, Map<String, ?> attributes) {
-    recorder.track(metric, attributes(subject).key(), null, attributes);
+    recorder.track(metric, attributes(subject).key(), null, attributes, null);
   }
 
   /** As {@link #track(String, Subject, Map)}, with the value for a sum metric. */
   public void track(String metric, Subject subject, double value, Map<String, ?> attributes) {
-    recorder.track(metric, attributes(subject).key(), value, attributes);
+    recorder.track(metric, attributes(subject).key(), value, attributes, null);
+  }
+
+  /**
+   * As {@link #track(String, Subject, Map)}, with an id, such as an order's. An outcome counts once
+   * for each metric and id, even if another process or a page tracks it too.
+   *
+   * @param id text, a number, or an object with its own {@code toString}, such as a UUID. With null
+   *     or empty text, each call counts.
+   */
+  public void track(String metric, Subject subject, Map<String, ?> attributes, Object id) {
+    recorder.track(metric, attributes(subject).key(), null, attributes, id);
+  }
+
+  /** As {@link #track(String, Subject, Map, Object)}, with the value for a sum metric. */
+  public void track(
+      String metric, Subject subject, double value, Map<String, ?> attributes, Object id) {
+    recorder.track(metric, attributes(subject).key(), value, attributes, id);
   }
 
   /**

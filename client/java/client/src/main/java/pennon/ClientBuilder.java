@@ -48,6 +48,7 @@ public final class ClientBuilder {
   private String application;
   private String clientId;
   private String service;
+  private String serviceVersion;
   private String host;
   private boolean isOnDemand;
   private boolean hasLiveReview = true;
@@ -134,6 +135,16 @@ public final class ClientBuilder {
    */
   public ClientBuilder service(String name) {
     service = Objects.requireNonNull(name, "service");
+    return this;
+  }
+
+  /**
+   * The version of this program, for the list of clients and for changes that wait for a deploy.
+   * The default is {@code service.version} in {@code OTEL_RESOURCE_ATTRIBUTES}. Rules cannot see
+   * it.
+   */
+  public ClientBuilder serviceVersion(String version) {
+    serviceVersion = Objects.requireNonNull(version, "serviceVersion");
     return this;
   }
 
@@ -290,6 +301,7 @@ public final class ClientBuilder {
             application,
             clientId == null ? defaultClientId() : clientId,
             name(service, "OTEL_SERVICE_NAME", ClientBuilder::programName),
+            ServiceVersion.of(serviceVersion, System.getenv("OTEL_RESOURCE_ATTRIBUTES")),
             name(host, "PENNON_HOST", ClientBuilder::hostName),
             isOnDemand,
             hasLiveReview,

@@ -11,7 +11,12 @@ import pennon.internal.session.Held;
 import pennon.internal.session.Nanos;
 import pennon.internal.session.Visibility;
 
-/** The result of an evaluation, and the snapshot that it was made on. Immutable. */
+/**
+ * The result of an evaluation, and the snapshot that it was made on. Immutable.
+ *
+ * <p>Each property also has a bean getter without {@code Optional}, so Jackson can write it with no
+ * module or annotation.
+ */
 public final class Details {
   /** The {@link #detail} of a value that {@link Flags#typedDetails} refused. */
   public static final String TYPE_MISMATCH = "TYPE_MISMATCH";
@@ -116,6 +121,76 @@ public final class Details {
   /** An upper bound on the snapshot's age; empty if it is unknown. */
   public Optional<Duration> age() {
     return age == Nanos.NEVER ? Optional.empty() : Optional.of(Duration.ofNanos(age));
+  }
+
+  /** {@link #value}, or null. */
+  public Object getValue() {
+    return outcome.value();
+  }
+
+  /** {@link #variant}, or null. */
+  public String getVariant() {
+    return outcome.variant();
+  }
+
+  /** {@link #reason}. */
+  public Reason getReason() {
+    return reason();
+  }
+
+  /** {@link #enabled}, which says nothing about the value. */
+  public boolean isEnabled() {
+    return enabled;
+  }
+
+  /** {@link #ruleId}, or null. */
+  public String getRuleId() {
+    return outcome.ruleId();
+  }
+
+  /** {@link #experiment}, or null. */
+  public String getExperiment() {
+    return outcome.experiment();
+  }
+
+  /** {@link #detail}, or null. */
+  public String getDetail() {
+    return outcome.detail();
+  }
+
+  /** {@link #bucket}, or null. */
+  public Integer getBucket() {
+    return bucket < 0 ? null : bucket;
+  }
+
+  /** {@link #exposureDue}. */
+  public boolean isExposureDue() {
+    return exposureDue();
+  }
+
+  /** {@link #configVersion}. */
+  public long getConfigVersion() {
+    return configVersion;
+  }
+
+  /** {@link #metadata}. */
+  public Map<String, Object> getMetadata() {
+    return metadata();
+  }
+
+  /** {@link #version}, or null. */
+  public Long getVersion() {
+    return version < 0 ? null : version;
+  }
+
+  /** {@link #fresh}. */
+  public boolean isFresh() {
+    return fresh;
+  }
+
+  /** {@link #age} in seconds, or null. */
+  public Double getAgeSeconds() {
+    return age == Nanos.NEVER ? null : age / 1e9;
   }
 
   @Override

@@ -5,6 +5,7 @@ import java.util.Map;
 import java.util.OptionalLong;
 import java.util.SortedMap;
 import java.util.TreeMap;
+import java.util.function.Function;
 import java.util.function.Predicate;
 import pennon.internal.eval.Attributes;
 import pennon.internal.eval.Evaluation;
@@ -15,6 +16,7 @@ import pennon.internal.operators.Numbers;
 import pennon.internal.review.Proposals;
 import pennon.internal.session.Clock;
 import pennon.internal.session.Held;
+import pennon.internal.usage.CallerDefault;
 import pennon.internal.usage.Counter;
 import pennon.internal.usage.Result;
 
@@ -26,6 +28,7 @@ import pennon.internal.usage.Result;
  */
 public abstract class Flags {
   private static final Predicate<Object> ANY = value -> true;
+  private static final Predicate<Object> IS_BOOLEAN = value -> value instanceof Boolean;
 
   final Clock clock;
   final StalePolicy stalePolicy;
@@ -58,6 +61,9 @@ public abstract class Flags {
     return null;
   }
 
+  /** Called for each read of one flag. Only a {@link TestClient} keeps them. */
+  void onRead(String flag, Subject subject) {}
+
   /** Whether a boolean flag is true for the subject. */
   public boolean isEnabled(String flag, Subject subject) {
     return getBoolean(flag, subject, false);
@@ -70,7 +76,7 @@ public abstract class Flags {
 
   /** The value of a boolean flag. */
   public boolean getBoolean(String flag, Subject subject, boolean defaultValue) {
-    return value(flag, subject, found -> found instanceof Boolean) instanceof Boolean value
+    return value(flag, subject, IS_BOOLEAN, CallerDefault.of(defaultValue)) instanceof Boolean value
         ? value
         : defaultValue;
   }
@@ -118,9 +124,26 @@ public abstract class Flags {
     return value == null ? defaultValue : value;
   }
 
+  /**
+   * The value of a flag as one of your types. The client uses no reflection for this, so it needs
+   * no configuration in a native image.
+   *
+   * <pre>{@code
+   * Limits limits = flags.getJson("limits", user, fallback, json -> mapper.convertValue(json, Limits.class));
+   * }</pre>
+   *
+   * @param convert gets the value as in {@link Details#value}, on each read. If it throws an
+   *     exception or returns null, the read returns the default and counts as a wrong type.
+   */
+  public <T> T getJson(
+      String flag, Subject subject, T defaultValue, Function<Object, ? extends T> convert) {
+    Conversion<T> conversion = new Conversion<>(flag, convert, recorder.counts());
+    return value(flag, subject, conversion) == null ? defaultValue : conversion.result();
+  }
+
   /** The value with its variant, reason, version and freshness. */
   public Details details(String flag, Subject subject) {
-    return details(flag, subject, ANY, false);
+    return details(flag, subject, ANY, CallerDefault.NONE, false);
   }
 
   /**
@@ -129,12 +152,20 @@ public abstract class Flags {
    * as a wrong type instead of recording an exposure.
    */
   public Details typedDetails(String flag, Subject subject, Predicate<Object> fits) {
-    return details(flag, subject, fits, false);
+    return details(flag, subject, fits, CallerDefault.NONE, false);
+  }
+
+  /**
+   * As {@link #typedDetails}, for a boolean flag. Usage reports carry the default, as they do for
+   * {@link #getBoolean}. The result has no value if the default applies.
+   */
+  public Details booleanDetails(String flag, Subject subject, boolean defaultValue) {
+    return details(flag, subject, IS_BOOLEAN, CallerDefault.of(defaultValue), false);
   }
 
   /** As {@link #details}, and records an exposure even if the flag asks for none. */
   public Details recordExposure(String flag, Subject subject) {
-    return details(flag, subject, ANY, true);
+    return details(flag, subject, ANY, CallerDefault.NONE, true);
   }
 
   /**
@@ -228,12 +259,18 @@ public abstract class Flags {
     return held == null ? OptionalLong.empty() : OptionalLong.of(held.version());
   }
 
-  /** Reads the clock only if the result depends on it. */
   private Object value(String flag, Subject subject, Predicate<Object> fits) {
+    return value(flag, subject, fits, CallerDefault.NONE);
+  }
+
+  /** Reads the clock only if the result depends on it. */
+  private Object value(
+      String flag, Subject subject, Predicate<Object> fits, CallerDefault callerDefault) {
+    onRead(flag, subject);
     Held held = heldFor(flag);
     if (held == null) {
       staleReads.warnIfClosed();
-      countDefault(flag, null);
+      countDefault(flag, null, callerDefault);
       return null;
     }
     Node node = held.snapshot().flag(flag);
@@ -241,25 +278,30 @@ public abstract class Flags {
     if (checksAge(node) && !held.isFresh(clock.now())) {
       staleReads.warnIfClosed();
       if (isDefaultWhenStale(node)) {
-        countDefault(flag, node);
+        countDefault(flag, node, callerDefault);
         return null;
       }
     }
     if (node == null) {
-      recorder.counts().addUnknown(flag, Result.NOT_FOUND);
+      recorder.counts().addUnknown(flag, Result.NOT_FOUND, callerDefault);
       return null;
     }
     Evaluation evaluation =
         new Evaluation(held.snapshot(), attributes(subject, held), clock.wallMillis());
-    return read(held, node, evaluation, fits, false).value();
+    return read(held, node, evaluation, fits, callerDefault, false).value();
   }
 
   private Details details(
-      String flag, Subject subject, Predicate<Object> fits, boolean isExposureForced) {
+      String flag,
+      Subject subject,
+      Predicate<Object> fits,
+      CallerDefault callerDefault,
+      boolean isExposureForced) {
+    onRead(flag, subject);
     Held held = heldFor(flag);
     if (held == null) {
       staleReads.warnIfClosed();
-      countDefault(flag, null);
+      countDefault(flag, null, callerDefault);
       return new Details(Outcome.NOT_READY, -1, null, null, 0);
     }
     review(flag, subject, held);
@@ -268,17 +310,17 @@ public abstract class Flags {
     if (checksAge(node) && !held.isFresh(now)) {
       staleReads.warnIfClosed();
       if (isDefaultWhenStale(node)) {
-        countDefault(flag, node);
+        countDefault(flag, node, callerDefault);
         return new Details(Outcome.STALE, -1, node, held, now);
       }
     }
     if (node == null) {
-      recorder.counts().addUnknown(flag, Result.NOT_FOUND);
+      recorder.counts().addUnknown(flag, Result.NOT_FOUND, callerDefault);
       return new Details(Outcome.NOT_FOUND, -1, null, held, now);
     }
     Evaluation evaluation =
         new Evaluation(held.snapshot(), attributes(subject, held), clock.wallMillis());
-    Outcome outcome = read(held, node, evaluation, fits, isExposureForced);
+    Outcome outcome = read(held, node, evaluation, fits, callerDefault, isExposureForced);
     return new Details(outcome, evaluation.bucket(), node, held, now);
   }
 
@@ -288,11 +330,11 @@ public abstract class Flags {
     }
   }
 
-  private void countDefault(String flag, Node node) {
+  private void countDefault(String flag, Node node, CallerDefault callerDefault) {
     if (node == null) {
-      recorder.counts().addUnknown(flag, Result.DEFAULT);
+      recorder.counts().addUnknown(flag, Result.DEFAULT, callerDefault);
     } else {
-      recorder.counts().add(node.reads().with(Result.DEFAULT, null));
+      recorder.counts().add(node.reads().with(Result.DEFAULT, callerDefault, null));
     }
   }
 
@@ -302,11 +344,12 @@ public abstract class Flags {
       Node node,
       Evaluation evaluation,
       Predicate<Object> fits,
+      CallerDefault callerDefault,
       boolean isExposureForced) {
     Outcome outcome = evaluation.decide(node);
     Result result = resultOf(outcome, fits);
     Counter reads = result == Result.NOT_FOUND ? node.reads() : outcome.reads();
-    recorder.counts().add(reads.with(result, evaluation.problem()));
+    recorder.counts().add(reads.with(result, callerDefault, evaluation.problem()));
     if (result.isError()) {
       return result == Result.WRONG_TYPE ? outcome.mismatched() : outcome;
     }
@@ -332,7 +375,7 @@ public abstract class Flags {
   }
 
   /** A cached snapshot gets no host: its canary rule may be what crashed the previous process. */
-  private Attributes attributes(Subject subject, Held held) {
+  final Attributes attributes(Subject subject, Held held) {
     return attributes(subject).on(held.isConfirmed() ? recorder.host() : null);
   }
 

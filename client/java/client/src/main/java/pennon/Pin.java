@@ -6,6 +6,7 @@ import pennon.internal.session.Held;
 
 /** One snapshot of a client. Past the staleness bound, it follows the client's kill switches. */
 final class Pin extends Flags {
+  private final Client client;
   private final Current current;
 
   /** Null if it was pinned before the first snapshot. */
@@ -13,6 +14,7 @@ final class Pin extends Flags {
 
   Pin(Client client) {
     super(client.clock, client.stalePolicy, client.recorder, client.staleReads);
+    this.client = client;
     current = client.current;
     pinned = client.held();
   }
@@ -20,6 +22,11 @@ final class Pin extends Flags {
   @Override
   Held held() {
     return pinned;
+  }
+
+  @Override
+  void onRead(String flag, Subject subject) {
+    client.onRead(flag, subject);
   }
 
   @Override

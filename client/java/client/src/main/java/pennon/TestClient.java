@@ -1,16 +1,22 @@
 package pennon;
 
+import java.nio.file.Path;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Queue;
 import java.util.TreeMap;
 import pennon.internal.Backend;
 import pennon.internal.Current;
+import pennon.internal.eval.Attributes;
 import pennon.internal.eval.Digest;
 import pennon.internal.eval.Snapshot;
 import pennon.internal.eval.State;
+import pennon.internal.eval.StateKey;
 import pennon.internal.events.Recorder;
+import pennon.internal.json.Fields;
 import pennon.internal.json.Json;
 import pennon.internal.session.Clock;
 import pennon.internal.session.Held;
@@ -21,8 +27,8 @@ import pennon.internal.session.Visibility;
 import pennon.internal.usage.Pending;
 
 /**
- * A {@link Client} whose flags are set from code. It evaluates real snapshots, and has no threads
- * or connections. Callbacks run before a setter returns.
+ * A {@link Client} whose flags are set from code or loaded from a file. It evaluates real
+ * snapshots, and has no threads or connections. Callbacks run before a setter returns.
  *
  * <pre>{@code
  * TestClient flags = new TestClient().set("search.rows", 50);
@@ -31,12 +37,15 @@ import pennon.internal.usage.Pending;
 public final class TestClient extends Client {
   private static final long BOUND = 10 * Nanos.SECOND;
   private static final long STALE_AGE = 3_600 * Nanos.SECOND;
+  private static final int READS_MAX = 10_000;
 
   private record Definition(Object value, Map<String, Object> bySubject, boolean track) {}
 
   private final Memory memory;
   private final Map<String, Definition> definitions = new HashMap<>();
-  private final Map<String, State> states = new HashMap<>();
+  private final Map<StateKey, State> loaded = new HashMap<>();
+  private final Map<StateKey, State> states = new HashMap<>();
+  private final Queue<FlagRead> reads = new ArrayDeque<>();
   private long version;
   private boolean isStale;
 
@@ -47,22 +56,48 @@ public final class TestClient extends Client {
 
   /** Starts without flags, and with this policy for {@link #setStale}. */
   public TestClient(StalePolicy stalePolicy) {
+    this(stalePolicy, Snapshot.empty());
+  }
+
+  private TestClient(StalePolicy stalePolicy, Snapshot snapshot) {
     this(
         stalePolicy,
+        snapshot,
         new Memory(
             new Current(Runnable::run),
             new Recorder(ExposureMode.AUTOMATIC, Recorder.CAPACITY_DEFAULT)));
   }
 
-  private TestClient(StalePolicy stalePolicy, Memory memory) {
+  private TestClient(StalePolicy stalePolicy, Snapshot snapshot, Memory memory) {
     super("test", new Clock(), stalePolicy, memory.recorder, memory.current, memory);
     this.memory = memory;
+    version = snapshot.version();
+    snapshot.states().forEach(state -> loaded.put(state.key(), state));
+    states.putAll(loaded);
     current.publish(new Link("test", true, false, false, null, 0, null));
     publish();
   }
 
   /**
-   * Replaces a flag with one that has this value for every subject.
+   * Starts with the real rules of any environment, and is fresh. The file has what {@link
+   * ClientBuilder#bootstrap} takes. That has no metadata, and no flag counts as server-only.
+   *
+   * @throws java.io.UncheckedIOException if the file cannot be read
+   * @throws IllegalArgumentException if it is not a snapshot
+   */
+  public static TestClient fromSnapshot(Path file) {
+    return new TestClient(StalePolicy.SERVE_LAST_GOOD, SnapshotFiles.read(file));
+  }
+
+  /** As {@link #fromSnapshot(Path)}, for example from a resource. */
+  public static TestClient fromSnapshot(byte[] bytes) {
+    return new TestClient(StalePolicy.SERVE_LAST_GOOD, SnapshotFiles.parse(bytes, "snapshot"));
+  }
+
+  /**
+   * Replaces a flag with one that has this value for every subject. If the loaded flag has a
+   * variant with this value, that variant is served, so flags that have it as a prerequisite
+   * follow.
    *
    * @param value a boolean, string, number, map or list
    * @throws IllegalArgumentException for any other value, or an invalid key
@@ -113,32 +148,58 @@ public final class TestClient extends Client {
     return memory.events(OutcomeEvent.class);
   }
 
+  /**
+   * The latest 10,000 reads of single flags, in order, including those of pins. {@link #allFlags}
+   * and {@link #browserFlags} are not listed.
+   */
+  public List<FlagRead> reads() {
+    synchronized (reads) {
+      return List.copyOf(reads);
+    }
+  }
+
+  @Override
+  void onRead(String flag, Subject subject) {
+    Attributes passed = attributes(subject);
+    FlagRead read = new FlagRead(flag, passed.key(), passed.toMap());
+    // Not this client's lock: a setter holds that while callbacks run, which may wait for a read.
+    synchronized (reads) {
+      if (reads.size() == READS_MAX) {
+        reads.remove();
+      }
+      reads.add(read);
+    }
+  }
+
   private Definition definition(String flag) {
     if (!definitions.containsKey(flag)) {
-      throw new IllegalArgumentException("flag " + flag + " is not set");
+      throw new IllegalArgumentException("flag " + flag + " is not set from code; call set first");
     }
     return definitions.get(flag);
   }
 
   private TestClient define(String flag, Definition definition) {
     version++;
+    StateKey key = new StateKey(StateKey.FLAG, flag);
     if (definition == null) {
       definitions.remove(flag);
-      states.remove(flag);
+      states.remove(key);
     } else {
       definitions.put(flag, definition);
-      states.put(flag, state(flag, definition));
+      states.put(key, state(flag, definition));
     }
     publish();
     return this;
   }
 
   private State state(String flag, Definition definition) {
-    Map<String, Object> variants = new HashMap<>(Map.of("value", definition.value));
+    Map<?, ?> loadedVariants = loadedVariants(flag);
+    String defaultVariant = variantName(loadedVariants, definition.value, "value");
+    Map<String, Object> variants = new HashMap<>(Map.of(defaultVariant, definition.value));
     List<Object> targets = new ArrayList<>();
     definition.bySubject.forEach(
         (subject, value) -> {
-          String variant = "value-" + targets.size();
+          String variant = variantName(loadedVariants, value, "value-" + targets.size());
           variants.put(variant, value);
           targets.add(Map.of("variant", variant, "subjects", List.of(subject)));
         });
@@ -160,7 +221,7 @@ public final class TestClient extends Client {
             "variants",
             variants,
             "off_variant",
-            "value",
+            defaultVariant,
             "on_stale",
             "serve",
             "track",
@@ -178,8 +239,31 @@ public final class TestClient extends Client {
             "rules",
             List.of(),
             "default",
-            Map.of("variant", "value")));
+            Map.of("variant", defaultVariant)));
     return State.read(state);
+  }
+
+  /** Empty unless the flag was loaded from a snapshot. */
+  private Map<?, ?> loadedVariants(String flag) {
+    State state = loaded.get(new StateKey(StateKey.FLAG, flag));
+    if (state == null || state.flag() == null) {
+      return Map.of();
+    }
+    return Fields.of(Json.read(state.json())).object("variants").map();
+  }
+
+  /** The loaded variant with this value, or else a name that no loaded variant has. */
+  private static String variantName(Map<?, ?> loadedVariants, Object value, String proposed) {
+    for (Map.Entry<?, ?> variant : loadedVariants.entrySet()) {
+      if (value.equals(variant.getValue())) {
+        return (String) variant.getKey();
+      }
+    }
+    String name = proposed;
+    while (loadedVariants.containsKey(name)) {
+      name += "_";
+    }
+    return name;
   }
 
   private void publish() {

@@ -2,6 +2,7 @@ package pennon;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -29,17 +30,44 @@ class CountsTest {
     logs.close();
   }
 
+  /** The counts of these cases do not name the caller's default. */
   @TestFactory
   Stream<DynamicTest> conformanceKit() {
-    Fields kit = Kit.read(Kit.CONFORMANCE.resolve("usage.json"));
-    List<?> states = kit.object("snapshot").list("states");
-    return kit.objects("cases").stream()
-        .map(
-            one ->
-                DynamicTest.dynamicTest(one.text("why"), () -> check(Kit.snapshot(states), one)));
+    return kitCases("cases", CountsTest::summedOverDefaults);
   }
 
-  private static void check(Snapshot snapshot, Fields example) {
+  @TestFactory
+  Stream<DynamicTest> defaultsOfTheConformanceKit() {
+    return kitCases("defaults", Set::copyOf);
+  }
+
+  private static Stream<DynamicTest> kitCases(String name, Comparison comparison) {
+    Fields kit = Kit.read(Kit.CONFORMANCE.resolve("usage.json"));
+    List<?> states = kit.object("snapshot").list("states");
+    return kit.objects(name).stream()
+        .map(
+            one ->
+                DynamicTest.dynamicTest(
+                    one.text("why"), () -> check(Kit.snapshot(states), one, comparison)));
+  }
+
+  /** Turns the entries of a report into what a case compares. */
+  private interface Comparison {
+    Object of(List<?> entries);
+  }
+
+  private static Map<Object, Long> summedOverDefaults(List<?> entries) {
+    Map<Object, Long> sums = new HashMap<>();
+    for (Object entry : entries) {
+      Map<String, Object> key = Kit.copy(Fields.of(entry));
+      key.remove("default");
+      long count = (Long) key.remove("count");
+      sums.merge(key, count, Long::sum);
+    }
+    return sums;
+  }
+
+  private static void check(Snapshot snapshot, Fields example, Comparison comparison) {
     FixedFlags flags = new FixedFlags(snapshot, System.currentTimeMillis());
     String why = example.text("why");
     try (Logs own = new Logs()) {
@@ -52,8 +80,8 @@ class CountsTest {
       example.texts("logged").forEach(flag -> assertEquals(1, own.count('"' + flag + '"'), why));
     }
     assertEquals(
-        Set.copyOf(example.list("counts")),
-        Set.copyOf(goodbye(flags, new Pending()).counts()),
+        comparison.of(example.list("counts")),
+        comparison.of(goodbye(flags, new Pending()).counts()),
         why);
     assertEquals(
         Set.copyOf(example.list("exposures")),
@@ -78,7 +106,8 @@ class CountsTest {
   static void read(Flags flags, Fields read, Subject subject) {
     String flag = read.text("flag");
     switch (read.text("getter")) {
-      case "boolean" -> flags.getBoolean(flag, subject, false);
+      case "enabled" -> flags.isEnabled(flag, subject);
+      case "boolean" -> flags.getBoolean(flag, subject, read.option("default"));
       case "string" -> flags.getString(flag, subject, "");
       case "integer" -> flags.getInt(flag, subject, 0);
       case "number" -> flags.getDouble(flag, subject, 0);
@@ -98,7 +127,8 @@ class CountsTest {
   }
 
   private static Map<String, Object> variantOn(String flag, long count) {
-    return Map.of("flag", flag, "result", "variant", "name", "on", "count", count);
+    return Map.of(
+        "flag", flag, "result", "variant", "name", "on", "default", false, "count", count);
   }
 
   @Test
@@ -136,7 +166,7 @@ class CountsTest {
         Set.of(
             variantOn("f", 200_000),
             variantOn("removed", 200_000),
-            Map.of("flag", "null", "result", "not_found", "count", 200_000L)),
+            Map.of("flag", "null", "result", "not_found", "default", false, "count", 200_000L)),
         Set.copyOf(goodbye(changing, pending).counts()));
   }
 
@@ -162,8 +192,10 @@ class CountsTest {
     flags.isEnabled("f", ADA);
     flags.details("f", ADA);
     assertEquals(
-        List.of(Map.of("flag", "f", "result", "default", "count", 2L)),
-        goodbye(flags, pending).counts());
+        Set.of(
+            Map.of("flag", "f", "result", "default", "default", false, "count", 1L),
+            Map.of("flag", "f", "result", "default", "count", 1L)),
+        Set.copyOf(goodbye(flags, pending).counts()));
     assertEquals(0, logs.count("default"));
   }
 

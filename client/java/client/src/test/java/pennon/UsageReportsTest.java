@@ -81,6 +81,7 @@ class UsageReportsTest {
         .environment("production")
         .clientId("id")
         .service("café shop")
+        .serviceVersion("2.4.0+" + "é".repeat(100))
         .host("a+b")
         .polling(Polling.ONLY)
         .connectTimeout(Duration.ofMinutes(1))
@@ -90,7 +91,8 @@ class UsageReportsTest {
   private static Map<String, Object> goodbye(long lost, long... counts) {
     List<Object> entries = new ArrayList<>();
     for (long count : counts) {
-      entries.add(Map.of("flag", "f", "result", "variant", "name", "on", "count", count));
+      entries.add(
+          Map.of("flag", "f", "result", "variant", "name", "on", "default", false, "count", count));
     }
     return Map.of(
         "flags", List.of(), "client", "id", "counts", entries, "lost", lost, "closing", true);
@@ -154,6 +156,7 @@ class UsageReportsTest {
       client.isEnabled("f", "ada");
     }
     assertEquals("caf%C3%A9%20shop", lastHeaders.getFirst("Pennon-Service"));
+    assertEquals("2.4.0%2B" + "%C3%A9".repeat(61), lastHeaders.getFirst("Pennon-Service-Version"));
     assertEquals("a%2Bb", lastHeaders.getFirst("Pennon-Host"));
     String version = lastHeaders.getFirst("User-Agent").replace("pennon-java/", "");
     assertTrue(Files.readString(Path.of("pom.xml")).contains("<version>" + version + "<"), version);

@@ -7,7 +7,9 @@ import java.util.function.Consumer;
 import pennon.internal.eval.AttributesBuilder;
 import pennon.internal.operators.Texts;
 
-/** Logs one warning per process for unusable subject keys, and one per attribute name. */
+/**
+ * Logs one warning per process for unusable subject keys, one for ids, and one per attribute name.
+ */
 public final class UnusableValues implements AttributesBuilder.Reporter {
   public static final UnusableValues LOG = new UnusableValues(Log::warn);
 
@@ -16,6 +18,7 @@ public final class UnusableValues implements AttributesBuilder.Reporter {
 
   private final Consumer<String> log;
   private final AtomicBoolean hasWarnedOfKey = new AtomicBoolean();
+  private final AtomicBoolean hasWarnedOfId = new AtomicBoolean();
   private final AtomicBoolean isFull = new AtomicBoolean();
   private final Set<String> names = ConcurrentHashMap.newKeySet();
 
@@ -30,6 +33,15 @@ public final class UnusableValues implements AttributesBuilder.Reporter {
           "a subject key ("
               + (key == null ? "null" : key.getClass().getName())
               + ") cannot be used, so it is in no rollout; pass text, a whole number or an object with its own toString");
+    }
+  }
+
+  public void unusableOutcomeId(Object id) {
+    if (!hasWarnedOfId.get() && !hasWarnedOfId.getAndSet(true)) {
+      log.accept(
+          "the id of an outcome ("
+              + id.getClass().getName()
+              + ") cannot be used, so a repeat counts again; pass text, a number or an object with its own toString");
     }
   }
 

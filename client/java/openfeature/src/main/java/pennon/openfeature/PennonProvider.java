@@ -37,6 +37,10 @@ import pennon.Subscription;
  */
 public final class PennonProvider extends EventProvider {
   private static final String NAME = "pennon";
+
+  /** The tracking detail that is the outcome's id, and no attribute. */
+  private static final String ID_DETAIL = "pennonId";
+
   private static final long SNAPSHOT_WAIT_SECONDS = 10;
   private static final long FIRST_EVENT_MILLIS = 50;
   private static final long SECOND_EVENT_MILLIS = 1_000;
@@ -177,16 +181,21 @@ public final class PennonProvider extends EventProvider {
     Optional<Number> value = details == null ? Optional.empty() : details.getValue();
     Subject subject = Values.subject(context);
     Map<String, Object> attributes = Values.attributes(details);
+    Object id = attributes.remove(ID_DETAIL);
     value.ifPresentOrElse(
-        number -> client.track(metric, subject, number.doubleValue(), attributes),
-        () -> client.track(metric, subject, attributes));
+        number -> client.track(metric, subject, number.doubleValue(), attributes, id),
+        () -> client.track(metric, subject, attributes, id));
   }
 
   @Override
   public ProviderEvaluation<Boolean> getBooleanEvaluation(
       String flag, Boolean defaultValue, EvaluationContext context) {
-    return resolve(
-        flag, defaultValue, context, value -> value instanceof Boolean bool ? bool : null);
+    // Usage reports have no null default.
+    if (defaultValue == null) {
+      return resolve(flag, null, context, value -> value instanceof Boolean bool ? bool : null);
+    }
+    Details details = client.booleanDetails(flag, Values.subject(context), defaultValue);
+    return evaluation(flag, details, (Boolean) details.value().orElse(defaultValue));
   }
 
   @Override
@@ -238,13 +247,18 @@ public final class PennonProvider extends EventProvider {
   /** {@code convert} returns null for a value of another type. */
   private <T> ProviderEvaluation<T> resolve(
       String flag, T defaultValue, EvaluationContext context, Function<Object, T> convert) {
-    AtomicReference<T> value = new AtomicReference<>(defaultValue);
+    AtomicReference<T> value = new AtomicReference<>();
     Predicate<Object> fits =
         given -> {
           value.setPlain(convert.apply(given));
           return value.getPlain() != null;
         };
     Details details = client.typedDetails(flag, Values.subject(context), fits);
+    return evaluation(flag, details, details.value().isPresent() ? value.getPlain() : defaultValue);
+  }
+
+  /** The value is the caller's default if the details have none. */
+  private <T> ProviderEvaluation<T> evaluation(String flag, Details details, T value) {
     ErrorCode error =
         switch (details.reason()) {
           case FLAG_NOT_FOUND -> ErrorCode.FLAG_NOT_FOUND;
@@ -264,7 +278,7 @@ public final class PennonProvider extends EventProvider {
                   .filter(unused -> error == ErrorCode.FLAG_NOT_FOUND)
                   .orElse(error.name());
       return ProviderEvaluation.<T>builder()
-          .value(defaultValue)
+          .value(value)
           .reason(Reason.ERROR.name())
           .errorCode(error)
           .errorMessage(message)
@@ -279,7 +293,7 @@ public final class PennonProvider extends EventProvider {
     details.detail().ifPresent(detail -> metadata.addString("detail", detail));
     details.metadata().forEach((name, entry) -> addEntry(metadata, name, entry));
     return ProviderEvaluation.<T>builder()
-        .value(value.getPlain())
+        .value(value)
         .variant(details.variant().orElse(null))
         .reason(reasonOf(details))
         .flagMetadata(metadata.build())

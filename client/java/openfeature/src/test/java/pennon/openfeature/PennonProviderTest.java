@@ -177,6 +177,28 @@ class PennonProviderTest {
   }
 
   @Test
+  void pennonIdIsTheIdOfAnOutcomeAndNoAttribute() {
+    api.setProviderAndWait(new PennonProvider(flags));
+    features.track("order", ADA, new MutableTrackingEventDetails(2).add("pennonId", "INV/1"));
+    features.track("order", ADA, new MutableTrackingEventDetails().add("pennonId", 7));
+    features.track(
+        "order", ADA, new MutableTrackingEventDetails().add("pennonId", 7.0).add("shop", "a"));
+    assertEquals(
+        List.of(
+            new OutcomeEvent("order", "ada", 2.0, Map.of(), "INV/1"),
+            new OutcomeEvent("order", "ada", null, Map.of(), "7"),
+            new OutcomeEvent("order", "ada", null, Map.of("shop", "a"), "7")),
+        flags.outcomes());
+  }
+
+  @Test
+  void aNullDefaultOfABooleanReadIsReturned() {
+    PennonProvider provider = new PennonProvider(flags);
+    assertEquals(true, provider.getBooleanEvaluation("on", null, ADA).getValue());
+    assertEquals(null, provider.getBooleanEvaluation("unknown", null, ADA).getValue());
+  }
+
+  @Test
   void emitsOneEventPerTransition() throws Exception {
     List<String> events = new CopyOnWriteArrayList<>();
     api.onProviderStale(details -> events.add("stale"));

@@ -21,11 +21,13 @@ import java.util.stream.DoubleStream;
 import java.util.stream.Stream;
 import pennon.Client;
 import pennon.Subject;
+import pennon.SubjectFlags;
 
 /** Times Pennon beside LaunchDarkly's SDK, which reads a file and sends no events. */
 final class Benchmark {
   private static final int WARMUP_ROUNDS = 10;
   private static final int PASSES = 100;
+  private static final int READS_PER_REQUEST = 10;
 
   private record User(
       String key, String country, String email, String app, int seats, String plan, boolean beta) {
@@ -145,7 +147,15 @@ final class Benchmark {
             new Case(
                 "Subject kept",
                 n -> pennon.isEnabled("f", subjects[n]),
-                n -> darkly.boolVariation("f", contexts[n], false)));
+                n -> darkly.boolVariation("f", contexts[n], false)),
+            new Case(
+                "Build a subject and read ten times",
+                n -> plainReads(pennon, users[n].subject()),
+                n -> darklyReads(darkly, users[n].context())),
+            new Case(
+                "The same with forSubject",
+                n -> subjectReads(pennon.forSubject(users[n].subject())),
+                n -> darklyReads(darkly, users[n].context())));
     double[][][] times = new double[cases.size()][2][rounds];
     for (int round = -WARMUP_ROUNDS; round < rounds; round++) {
       for (int n = 0; n < cases.size(); n++) {
@@ -166,6 +176,30 @@ final class Benchmark {
         n -> pennon.isEnabled("tracked", users[n].subject()),
         users.length,
         rounds);
+  }
+
+  private static boolean plainReads(Client pennon, Subject subject) {
+    boolean isEnabled = true;
+    for (int read = 0; read < READS_PER_REQUEST; read++) {
+      isEnabled &= pennon.isEnabled("f", subject);
+    }
+    return isEnabled;
+  }
+
+  private static boolean subjectReads(SubjectFlags request) {
+    boolean isEnabled = true;
+    for (int read = 0; read < READS_PER_REQUEST; read++) {
+      isEnabled &= request.isEnabled("f");
+    }
+    return isEnabled;
+  }
+
+  private static boolean darklyReads(LDClient darkly, LDContext context) {
+    boolean isEnabled = true;
+    for (int read = 0; read < READS_PER_REQUEST; read++) {
+      isEnabled &= darkly.boolVariation("f", context, false);
+    }
+    return isEnabled;
   }
 
   private static void scale(String name, IntPredicate evaluate, int count, int rounds)

@@ -94,9 +94,10 @@ final class Driver {
               .forEach(n -> client.isEnabled(text(1), "user-" + n));
       case "track" -> {
         if (at(3) == null) {
-          client.track(text(1), Subject.of(at(2)), Json.object(at(4)));
+          client.track(text(1), Subject.of(at(2)), Json.object(at(4)), at(5));
         } else {
-          client.track(text(1), Subject.of(at(2)), number(3).doubleValue(), Json.object(at(4)));
+          client.track(
+              text(1), Subject.of(at(2)), number(3).doubleValue(), Json.object(at(4)), at(5));
         }
       }
       case "set_provider" ->
@@ -128,6 +129,7 @@ final class Driver {
       case "application" -> builder.application(text);
       case "client_id" -> builder.clientId(text);
       case "service" -> builder.service(text);
+      case "service_version" -> builder.serviceVersion(text);
       case "host" -> builder.host(text);
       case "on_demand" -> builder.onDemand((Boolean) value);
       case "live_review" -> builder.liveReview((Boolean) value);

@@ -128,9 +128,6 @@ abstract class Clause {
       ifMissing = clause.option("if_missing");
       isOnClock = !clause.option("no_clock") && attribute.equals("$now");
       takesAll = lenient || isOnClock || clause.list("values").isEmpty();
-      if (lowercase) {
-        Lowercase.preload();
-      }
     }
 
     @Override

@@ -5,6 +5,7 @@ import java.util.List;
 import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
 import pennon.internal.json.Json;
+import pennon.internal.usage.CallerDefault;
 import pennon.internal.usage.Counter;
 import pennon.internal.usage.Result;
 
@@ -77,7 +78,7 @@ public record State(
         flag,
         segment,
         problem,
-        new Counter(key.key(), Result.NOT_FOUND, null));
+        new Counter(key.key(), Result.NOT_FOUND, null, CallerDefault.NONE));
   }
 
   /** The complete state. */

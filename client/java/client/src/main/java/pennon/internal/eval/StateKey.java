@@ -4,7 +4,7 @@ import pennon.internal.json.Fields;
 
 /** Names a state. The kind is text, because a newer node can send kinds that this client lacks. */
 public record StateKey(String kind, String key) {
-  static final String FLAG = "flag";
+  public static final String FLAG = "flag";
   static final String SEGMENT = "segment";
 
   public static StateKey of(Fields fields) {

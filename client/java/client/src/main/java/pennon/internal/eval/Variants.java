@@ -5,6 +5,7 @@ import java.util.Map;
 import pennon.Reason;
 import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
+import pennon.internal.usage.CallerDefault;
 import pennon.internal.usage.Counter;
 import pennon.internal.usage.Result;
 
@@ -28,8 +29,11 @@ record Variants(
   }
 
   Counter reads(String variant) {
+    // A read finds this counter first, so it is the one for the usual getter: isEnabled.
+    CallerDefault usual =
+        values.get(variant) instanceof Boolean ? CallerDefault.FALSE : CallerDefault.NONE;
     return counters.computeIfAbsent(
-        variant.intern(), name -> new Counter(key, Result.VARIANT, name));
+        variant.intern(), name -> new Counter(key, Result.VARIANT, name, usual));
   }
 
   Outcome outcome(String variant, Reason reason, String ruleId) {

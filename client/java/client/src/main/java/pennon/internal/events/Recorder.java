@@ -116,7 +116,8 @@ public final class Recorder {
     }
   }
 
-  public void track(String metric, String subjectKey, Double value, Map<String, ?> given) {
+  public void track(
+      String metric, String subjectKey, Double value, Map<String, ?> given, Object givenId) {
     boolean isValid =
         metric != null
             && metric.length() <= METRIC_LENGTH_MAX
@@ -124,13 +125,14 @@ public final class Recorder {
             && Texts.fits(subjectKey, SUBJECT_KEY_BYTES_MAX)
             && (value == null || Double.isFinite(value));
     Map<String, String> attributes = OutcomeAttributes.asText(given);
-    int length = OutcomeAttributes.length(attributes);
+    String id = EventIds.asText(givenId);
+    int length = OutcomeAttributes.length(attributes) + (id == null ? 0 : id.length());
     length += isValid ? metric.length() + subjectKey.length() : 0;
     if (reserve(isValid, length)) {
       // A lone surrogate would make the node reject the whole batch.
       enqueue(
           new Queued(
-              new OutcomeEvent(Texts.wellFormed(metric), subjectKey, value, attributes),
+              new OutcomeEvent(Texts.wellFormed(metric), subjectKey, value, attributes, id),
               System.currentTimeMillis(),
               length));
     }

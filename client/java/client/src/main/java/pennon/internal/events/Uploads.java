@@ -5,12 +5,15 @@ import static pennon.internal.session.Nanos.NEVER;
 import static pennon.internal.session.Nanos.SECOND;
 
 import java.time.Instant;
+import java.util.ArrayDeque;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Queue;
 import java.util.function.DoubleSupplier;
+import java.util.function.Supplier;
 import pennon.Exposure;
 import pennon.OutcomeEvent;
 import pennon.internal.json.Fields;
@@ -34,15 +37,19 @@ public final class Uploads {
   /** {@code triedFor} is how long ago it may first have arrived, or -1. */
   public record Upload(int endpoint, String collection, long triedFor, byte[] body) {}
 
-  private final String idPrefix;
+  private final Supplier<String> idPrefixes;
   private final int endpoints;
   private final DoubleSupplier random;
   private final Losses losses;
-  private final Map<String, Map<String, Object>> batch = new LinkedHashMap<>();
 
-  /** By id, the attributes of outcomes, until a node has said which of them it stores. */
-  private final Map<String, Map<String, String>> withheld = new HashMap<>();
+  /** By number. An id cannot be the key, because the application can give one to several events. */
+  private final Map<Long, Map<String, Object>> batch = new LinkedHashMap<>();
 
+  /** By number, the attributes of outcomes, until a node has said which of them it stores. */
+  private final Map<Long, Map<String, String>> withheld = new HashMap<>();
+
+  private String idPrefix;
+  private long idPrefixDrawnAt;
   private long numbered;
   private int endpoint;
   private int bytes;
@@ -59,8 +66,8 @@ public final class Uploads {
   private volatile long sent;
   private volatile long settled;
 
-  public Uploads(String idPrefix, int endpoints, DoubleSupplier random, Losses losses) {
-    this.idPrefix = idPrefix;
+  public Uploads(Supplier<String> idPrefixes, int endpoints, DoubleSupplier random, Losses losses) {
+    this.idPrefixes = idPrefixes;
     this.endpoints = endpoints;
     this.random = random;
     this.losses = losses;
@@ -82,9 +89,15 @@ public final class Uploads {
   }
 
   public void add(Recorder.Queued queued, long now) {
-    String id = idPrefix + "-" + ++numbered;
+    // The copies of a restored memory image share the prefix and the counter. An image can hold
+    // half a batch, so events that join a batch later get a new prefix too.
+    if (batch.isEmpty() || now != idPrefixDrawnAt) {
+      idPrefix = idPrefixes.get();
+      idPrefixDrawnAt = now;
+    }
+    long number = ++numbered;
     Map<String, Object> event = new LinkedHashMap<>();
-    event.put("id", id);
+    event.put("id", idPrefix + "-" + number);
     if (queued.event() instanceof Exposure exposure) {
       event.put("flag", exposure.flag());
       event.put("variant", exposure.variant());
@@ -94,11 +107,14 @@ public final class Uploads {
       event.put("unit", exposure.unit());
       event.put("attributes", exposure.attributes().isEmpty() ? null : exposure.attributes());
     } else if (queued.event() instanceof OutcomeEvent outcome) {
+      if (outcome.id() != null) {
+        event.put("id", EventIds.encode(outcome.id()));
+      }
       event.put("metric", outcome.metric());
       event.put("subject_key", outcome.subjectKey());
       event.put("value", outcome.value());
       if (!outcome.attributes().isEmpty()) {
-        withheld.put(id, outcome.attributes());
+        withheld.put(number, outcome.attributes());
         // A character has up to three bytes.
         bytes += 3 * OutcomeAttributes.length(outcome.attributes());
       }
@@ -115,7 +131,7 @@ public final class Uploads {
       beganAt = now;
     }
     bytes += Json.write(event).length;
-    batch.put(id, event);
+    batch.put(number, event);
   }
 
   /** Sends the next upload to this endpoint, unless it is a retry. */
@@ -177,11 +193,11 @@ public final class Uploads {
     List<String> names =
         response.has("outcome_attributes") ? response.texts("outcome_attributes") : List.of();
     withheld.forEach(
-        (id, attributes) -> {
+        (number, attributes) -> {
           Map<String, String> kept = new HashMap<>(attributes);
           kept.keySet().retainAll(names);
           if (!kept.isEmpty()) {
-            batch.get(id).put("attributes", kept);
+            batch.get(number).put("attributes", kept);
           }
         });
     withheld.clear();
@@ -189,9 +205,17 @@ public final class Uploads {
 
   /** Takes the node's result for each event. Those without a known result are sent again. */
   public void onResults(List<Fields> results, long now) {
+    // Results come in the order of the events, which tells those with the same id apart.
+    Map<Object, Queue<Long>> numbersById = new HashMap<>();
+    batch.forEach(
+        (number, event) ->
+            numbersById.computeIfAbsent(event.get("id"), id -> new ArrayDeque<>(1)).add(number));
     boolean hasProgressed = false;
     for (Fields result : results) {
-      hasProgressed |= settle(result);
+      Queue<Long> numbers = numbersById.get(result.get("id"));
+      if (numbers != null && !numbers.isEmpty()) {
+        hasProgressed |= settle(numbers.remove(), result);
+      }
     }
     clearIfEmpty();
     if (hasProgressed) {
@@ -202,12 +226,9 @@ public final class Uploads {
     }
   }
 
-  private boolean settle(Fields result) {
-    Map<String, Object> event = batch.get(result.get("id"));
+  private boolean settle(long number, Fields result) {
+    Map<String, Object> event = batch.get(number);
     Object outcome = result.get("outcome");
-    if (event == null) {
-      return false;
-    }
     if ("accepted".equals(outcome) || "duplicate".equals(outcome)) {
       sent++;
     } else if (!"rejected".equals(outcome)) {
@@ -218,7 +239,7 @@ public final class Uploads {
       losses.rejectedBecause(String.valueOf(result.get("detail")));
       losses.add(Losses.Cause.REJECTED, 1);
     }
-    batch.remove(result.get("id"));
+    batch.remove(number);
     settled++;
     return true;
   }

@@ -24,6 +24,8 @@ import pennon.internal.session.Nanos;
 /**
  * The JSON cache format, which the Go client shares: the line {@code pennon-json-cache 1 SHA-256},
  * then the JSON object that the checksum covers.
+ *
+ * @param environment null to read the data of any environment and application
  */
 public record CacheFormat(String environment, String application) {
   private static final String MAGIC = "pennon-json-cache ";
@@ -82,6 +84,16 @@ public record CacheFormat(String environment, String application) {
           "newer-format: it has format " + words[1] + ", and this release reads " + FORMAT);
     }
     Fields fields = Messages.parse(body);
+    if (environment != null) {
+      checkScope(fields);
+    }
+    return new Event.Restored(
+        Messages.full(fields).load(),
+        fields.text("cluster_id"),
+        Messages.millis(fields, "staleness_bound_ms"));
+  }
+
+  private void checkScope(Fields fields) {
     if (!fields.text("environment").equals(environment)) {
       throw new ForeignException(
           "other-environment: it is for " + fields.text("environment") + ", not " + environment);
@@ -93,30 +105,37 @@ public record CacheFormat(String environment, String application) {
               + ", not "
               + scope(application));
     }
-    return new Event.Restored(
-        Messages.full(fields).load(),
-        fields.text("cluster_id"),
-        Messages.millis(fields, "staleness_bound_ms"));
   }
 
-  /** Reads a cache file or the body of {@code GET …/snapshot}. */
+  /** As {@link #readSaved}, but throws {@link IllegalArgumentException}. */
   public Event.Restored bootstrap(byte[] bytes) {
     try {
-      if (head(bytes).startsWith(BINARY_MAGIC)) {
-        return decode(bytes);
-      }
-      // PowerShell saves a download as UTF-16, and some editors add a byte order mark.
-      byte[] text = Texts.utf8(TextFiles.decode(bytes));
-      if (head(text).startsWith(MAGIC)) {
-        return decode(text);
-      }
-      if (Messages.ofPoll(Messages.parse(text), environment) instanceof Message.Full full) {
-        return new Event.Restored(full.load(), null, BOUND_DEFAULT);
-      }
-      throw new InvalidDataException("expected a full snapshot; request it without since");
+      return readSaved(bytes);
     } catch (InvalidDataException | IOException e) {
       throw new IllegalArgumentException("invalid bootstrap bytes: " + e.getMessage(), e);
     }
+  }
+
+  /** Reads a cache file or the body of {@code GET …/snapshot}. */
+  public Event.Restored readSaved(byte[] bytes) throws IOException {
+    if (head(bytes).startsWith(BINARY_MAGIC)) {
+      return decode(bytes);
+    }
+    // PowerShell saves a download as UTF-16, and some editors add a byte order mark.
+    byte[] text = Texts.utf8(TextFiles.decode(bytes));
+    if (head(text).startsWith(MAGIC)) {
+      return decode(text);
+    }
+    Fields fields = Messages.parse(text);
+    // `curl -o` also saves the response to a request that failed.
+    if (fields.get("detail") instanceof String detail) {
+      throw new InvalidDataException("it is an error response: " + detail);
+    }
+    String expected = environment == null ? fields.text("environment") : environment;
+    if (Messages.ofPoll(fields, expected) instanceof Message.Full full) {
+      return new Event.Restored(full.load(), null, BOUND_DEFAULT);
+    }
+    throw new InvalidDataException("expected a full snapshot; request it without since");
   }
 
   private static String head(byte[] bytes) {

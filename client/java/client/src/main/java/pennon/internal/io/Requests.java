@@ -91,6 +91,9 @@ final class Requests {
   }
 
   private HttpRequest.Builder withUsage(HttpRequest.Builder request) {
+    if (!config.serviceVersion().isEmpty()) {
+      request.header("Pennon-Service-Version", encode(Counts.cut(config.serviceVersion())));
+    }
     return request
         .header("Pennon-Usage", Integer.toString(USAGE_LEVEL))
         .header("Pennon-Service", encode(Counts.cut(config.service())))

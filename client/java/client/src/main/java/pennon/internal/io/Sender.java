@@ -3,7 +3,6 @@ package pennon.internal.io;
 import static pennon.internal.session.Nanos.SECOND;
 
 import java.net.http.HttpRequest;
-import java.util.UUID;
 import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
@@ -14,6 +13,7 @@ import java.util.concurrent.locks.LockSupport;
 import pennon.internal.Log;
 import pennon.internal.Signal;
 import pennon.internal.Threads;
+import pennon.internal.events.EventIds;
 import pennon.internal.events.Recorder;
 import pennon.internal.events.Uploads;
 import pennon.internal.json.Fields;
@@ -63,10 +63,12 @@ final class Sender {
     endpoints = config.session().endpoints().size();
     hasFallbacks = config.session().fallbacks() > 0;
     isOnDemand = config.isOnDemand();
-    String idPrefix = UUID.randomUUID().toString().replace("-", "");
     uploads =
         new Uploads(
-            idPrefix, endpoints, () -> ThreadLocalRandom.current().nextDouble(), recorder.losses());
+            EventIds::randomPrefix,
+            endpoints,
+            () -> ThreadLocalRandom.current().nextDouble(),
+            recorder.losses());
   }
 
   void start(Connection given) {

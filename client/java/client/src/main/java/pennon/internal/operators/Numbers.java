@@ -73,6 +73,17 @@ public final class Numbers {
         + exponent;
   }
 
+  /** A finite number as JavaScript's {@code String} writes it. */
+  public static String javaScript(double number) {
+    BigDecimal decimal = shortest(number);
+    int exponent = decimal.precision() - decimal.scale() - 1;
+    if (exponent >= -6 && exponent < 21) {
+      return decimal.toPlainString();
+    }
+    String digits = decimal.movePointLeft(exponent).stripTrailingZeros().toPlainString();
+    return digits + (exponent < 0 ? "e" : "e+") + exponent;
+  }
+
   /** Double.toString can give more digits than necessary, especially before Java 19. */
   private static BigDecimal shortest(double number) {
     BigDecimal exact = new BigDecimal(number);

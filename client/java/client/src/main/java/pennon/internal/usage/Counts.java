@@ -23,10 +23,10 @@ public final class Counts {
   private final Queue<Counter> queue = new ConcurrentLinkedQueue<>();
   private final Map<String, Counter> unknown = new ConcurrentHashMap<>();
   private final Set<String> logged = ConcurrentHashMap.newKeySet();
-  private final Counter bulk = new Counter("", Result.BULK, null);
+  private final Counter bulk = new Counter("", Result.BULK, null, CallerDefault.NONE);
 
   /** The reads of unknown keys beyond the limit. */
-  private final Counter overflow = new Counter("", Result.DEFAULT, null);
+  private final Counter overflow = new Counter("", Result.DEFAULT, null, CallerDefault.NONE);
 
   /** Counts a read. If an error gave the caller its default, it logs that once per flag. */
   public void add(Counter counter) {
@@ -45,22 +45,35 @@ public final class Counts {
   }
 
   /** Counts a read of a key that is not in the snapshot. It can be null. */
-  public void addUnknown(String flag, Result result) {
+  public void addUnknown(String flag, Result result, CallerDefault callerDefault) {
     String given = String.valueOf(flag);
     Counter counter = unknown.get(given);
     if (counter == null) {
       String key = cut(given);
       counter = unknown.get(key);
       if (counter == null && unknown.size() < UNKNOWN_KEYS_MAX) {
-        counter = new Counter(key, result, null);
+        counter = new Counter(key, result, null, callerDefault);
         unknown.put(key, counter);
       }
     }
-    add(counter == null ? overflow : counter.with(result, null));
+    add(counter == null ? overflow : counter.with(result, callerDefault, null));
+  }
+
+  /**
+   * Logs why the application could not convert a value, in place of the warning of a wrong type.
+   */
+  public void logConversionFailure(String flag, Exception failure) {
+    if (isFirstError(flag)) {
+      Log.warn("returning the default: flag \"" + flag + "\" cannot be converted: " + failure);
+    }
+  }
+
+  private boolean isFirstError(String flag) {
+    return logged.size() < LOGGED_FLAGS_MAX && logged.add(flag);
   }
 
   private void logError(Pending.Key key) {
-    if (!key.result().isError() || logged.size() >= LOGGED_FLAGS_MAX || !logged.add(key.flag())) {
+    if (!key.result().isError() || !isFirstError(key.flag())) {
       return;
     }
     String cause =

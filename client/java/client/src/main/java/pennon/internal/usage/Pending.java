@@ -33,7 +33,7 @@ public final class Pending {
   }
 
   /** The name is a variant, an attribute or null. */
-  record Key(String flag, Result result, String name) {}
+  record Key(String flag, Result result, String name, CallerDefault callerDefault) {}
 
   record Entry(Key key, long count) {
     long reads() {
@@ -41,10 +41,17 @@ public final class Pending {
     }
 
     Map<String, Object> json() {
-      String result = key.result.name().toLowerCase(Locale.ROOT);
-      return key.name == null
-          ? Map.of("flag", key.flag, "result", result, "count", count)
-          : Map.of("flag", key.flag, "result", result, "name", key.name, "count", count);
+      Map<String, Object> json = new HashMap<>();
+      json.put("flag", key.flag);
+      json.put("result", key.result.name().toLowerCase(Locale.ROOT));
+      json.put("count", count);
+      if (key.name != null) {
+        json.put("name", key.name);
+      }
+      if (key.callerDefault != CallerDefault.NONE) {
+        json.put("default", key.callerDefault == CallerDefault.TRUE);
+      }
+      return json;
     }
   }
 
@@ -65,7 +72,8 @@ public final class Pending {
   void add(Key key, Counter.Problem problem, long count) {
     counts.merge(key, count, Long::sum);
     if (problem != null) {
-      counts.merge(new Key(key.flag, problem.result(), problem.attribute()), count, Long::sum);
+      Key attribute = new Key(key.flag, problem.result(), problem.attribute(), CallerDefault.NONE);
+      counts.merge(attribute, count, Long::sum);
     }
   }
 

@@ -9,20 +9,34 @@ import static pennon.internal.session.Nanos.SECOND;
 
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import pennon.Exposure;
+import pennon.ExposureMode;
+import pennon.Kit;
+import pennon.OutcomeEvent;
 import pennon.internal.json.Fields;
 import pennon.internal.json.Json;
 import pennon.internal.session.Failure;
 
 class UploadsTest {
   private final Losses losses = new Losses();
-  private final Uploads uploads = new Uploads("id", 2, () -> 0, losses);
+  private String idPrefix = "id";
+  private final Uploads uploads = new Uploads(() -> idPrefix, 2, () -> 0, losses);
 
   private void expose(String unit) {
     uploads.add(
         new Recorder.Queued(new Exposure("f", "ada", "on", 1, null, unit, Map.of()), 0, 0), 0);
+  }
+
+  private void track(String metric, String id, Map<String, String> attributes, long now) {
+    OutcomeEvent outcome = new OutcomeEvent(metric, "ada", null, attributes, id);
+    uploads.add(new Recorder.Queued(outcome, 0, 0), now);
+  }
+
+  private static List<Object> column(Uploads.Upload upload, String field) {
+    return events(upload).stream().map(event -> event.get(field)).toList();
   }
 
   private static List<Fields> events(Uploads.Upload upload) {
@@ -69,6 +83,73 @@ class UploadsTest {
     assertEquals(
         List.of(0, -1L, 1, 3 * SECOND),
         List.of(first.endpoint(), first.triedFor(), second.endpoint(), second.triedFor()));
+  }
+
+  @Test
+  void theIdOfAnOutcomeIsSentAsTheConformanceKitSays() {
+    for (Fields example : Kit.read(Kit.CONFORMANCE.resolve("outcome-ids.json")).objects("cases")) {
+      Recorder recorder = new Recorder(ExposureMode.OFF, 1);
+      recorder.track("order", "ada", null, null, example.get("id"));
+      Uploads own = new Uploads(() -> "generated", 1, () -> 0, losses);
+      own.add(recorder.poll(), 0);
+      String expected = Objects.requireNonNullElse(example.textOrNull("sent"), "generated-1");
+      assertEquals(List.of(expected), column(own.next(SECOND), "id"), example.text("why"));
+    }
+  }
+
+  @Test
+  void eachBatchDrawsItsOwnIdPrefix() {
+    idPrefix = "first";
+    expose(null);
+    assertEquals(List.of("first-1"), column(uploads.next(SECOND), "id"));
+    uploads.onResults(List.of(result("first-1", "accepted", "")), SECOND);
+    idPrefix = "second";
+    expose(null);
+    assertEquals(List.of("second-2"), column(uploads.next(SECOND), "id"));
+  }
+
+  @Test
+  void anEventThatJoinsARestoredBatchGetsANewIdPrefix() {
+    track("order", null, Map.of(), 0);
+    idPrefix = "restored";
+    track("order", null, Map.of(), SECOND);
+    assertEquals(List.of("id-1", "restored-2"), column(uploads.next(SECOND), "id"));
+  }
+
+  @Test
+  void aRetryKeepsItsIds() {
+    expose(null);
+    uploads.next(SECOND);
+    uploads.onFailure(refusal(503, 0), SECOND);
+    idPrefix = "later";
+    assertEquals(List.of("id-1"), column(uploads.next(2 * SECOND), "id"));
+  }
+
+  @Test
+  void outcomesWithTheSameIdAreSettledInOrder() {
+    for (String metric : List.of("order", "revenue", "items")) {
+      track(metric, "order-7", Map.of(), 0);
+    }
+    uploads.next(SECOND);
+    uploads.onResults(
+        List.of(
+            result("order-7", "accepted", ""),
+            result("order-7", "deferred", ""),
+            result("order-7", "duplicate", "")),
+        SECOND);
+    assertEquals(List.of("revenue"), column(uploads.next(SECOND), "metric"));
+    assertEquals(List.of(2L, 0L), List.of(uploads.settled(), losses.take()));
+  }
+
+  @Test
+  void outcomesWithTheSameIdKeepTheirOwnAttributes() {
+    track("order", "order-7", Map.of("shop", "a"), 0);
+    track("revenue", "order-7", Map.of("shop", "b"), 0);
+    uploads.next(SECOND);
+    uploads.onResponse(new Fields(Map.of("outcome_attributes", List.of("shop"))), SECOND);
+    assertEquals(
+        List.of(Map.of("shop", "a"), Map.of("shop", "b")),
+        column(uploads.next(SECOND), "attributes"));
   }
 
   @Test

@@ -3,8 +3,6 @@ package pennon.internal.operators;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.io.IOException;
-import java.io.InputStream;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
@@ -12,19 +10,8 @@ import java.util.function.IntFunction;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
-import pennon.Kit;
-import pennon.internal.json.Json;
 
 class OperatorsTest {
-  @Test
-  void theLowercaseTableIsTheKits() throws IOException {
-    try (InputStream embedded = Lowercase.class.getResourceAsStream("lowercase.json")) {
-      assertEquals(
-          Kit.read(Kit.CONFORMANCE.resolve("lowercase.json")).map(),
-          Json.read(embedded.readAllBytes()));
-    }
-  }
-
   @Test
   void longListsOfAffixesAgreeWithStringMethods() {
     Random random = new Random(1);

@@ -11,7 +11,8 @@ import pennon.internal.usage.Pending.Delivery;
 import pennon.internal.usage.Pending.Report;
 
 class PendingTest {
-  private static final Pending.Key ON = new Pending.Key("f", Result.VARIANT, "on");
+  private static final Pending.Key ON =
+      new Pending.Key("f", Result.VARIANT, "on", CallerDefault.NONE);
 
   private final Pending pending = new Pending();
 
@@ -28,7 +29,7 @@ class PendingTest {
   @Test
   void onlyTheLastPartOfAGoodbyeCloses() {
     for (int n = 0; n < 2_001; n++) {
-      pending.add(new Pending.Key("f" + n, Result.VARIANT, "on"), null, 1);
+      pending.add(new Pending.Key("f" + n, Result.VARIANT, "on", CallerDefault.NONE), null, 1);
     }
     List<Report> parts = pending.due(GOODBYE);
     assertEquals(List.of(false, true), parts.stream().map(Report::closing).toList());
