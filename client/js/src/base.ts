@@ -1,6 +1,7 @@
 import type { Core, Reply } from './core.js';
 import { Flags } from './flags.js';
-import type { Attributes, Change, Status, SubjectKey } from './types.js';
+import { SubjectFlags } from './subject-flags.js';
+import type { Attributes, Change, OutcomeId, Status, SubjectKey } from './types.js';
 
 /** What all clients have, whatever their runtime. */
 export abstract class BaseClient extends Flags {
@@ -39,12 +40,25 @@ export abstract class BaseClient extends Flags {
     return pinned;
   }
 
+  /** A pin with a subject, for one request. The subject is converted now, so later changes to `attributes` have no effect. */
+  for(subjectKey: SubjectKey, attributes?: Attributes): SubjectFlags {
+    const subject = this.#core.encodeSubject(subjectKey, attributes);
+    return new SubjectFlags(this.#core, this.pin(), subject);
+  }
+
   /**
    * Queues an outcome for experiments. An invalid one counts as dropped.
    * Of the attributes, only those that a metric's filter or an experiment's unit names are sent.
+   * With an `id`, such as an order's, it counts once, however many processes and pages track it.
    */
-  track(metric: string, subjectKey: SubjectKey, value?: number, attributes?: Attributes): void {
-    this.#core.track(metric, subjectKey, value, attributes);
+  track(
+    metric: string,
+    subjectKey: SubjectKey,
+    value?: number,
+    attributes?: Attributes,
+    id?: OutcomeId,
+  ): void {
+    this.#core.track(metric, subjectKey, value, attributes, id);
   }
 
   /** Calls back after a change, before its receipt is sent. Returns a function that unsubscribes. */

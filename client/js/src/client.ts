@@ -205,8 +205,8 @@ export class Client extends BaseClient {
   }
 
   /** @internal Sends a message that causes no IO. */
-  protected send(message: object | string): Reply {
-    return this.#core.send(message);
+  protected send(message: object | string, payload?: Uint8Array): Reply {
+    return this.#core.send(message, payload);
   }
 
   /** @internal */

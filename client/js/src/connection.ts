@@ -5,6 +5,7 @@ import type { Core, IoEvent, Reply } from './core.js';
 import { Http } from './http.js';
 import { crypto, os, path, timers } from './node.js';
 import { bytesOf, connectionOptions } from './options.js';
+import { systemRandom } from './random.js';
 import { TokenFile } from './token.js';
 import type { Options } from './types.js';
 
@@ -68,7 +69,7 @@ export class Connection {
 
     let reply: Reply;
     try {
-      reply = this.core.call({ op: 'io', event }, payload);
+      reply = this.core.call({ op: 'io', event, random: systemRandom(16) }, payload);
     } catch (error) {
       this.core.log.warn(`the client stopped: ${String(error)}`);
       return this.#stop();

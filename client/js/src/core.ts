@@ -5,10 +5,10 @@ import type { Clock } from './clock.js';
 import { Input } from './input.js';
 import { Log } from './log.js';
 import { integerOf, isRounded } from './numbers.js';
-import { writeSubject } from './subject.js';
+import { EncodedSubject, writeSubject } from './subject.js';
 import type { Change, CommonOptions, Details, Flushed, JsonValue, Status } from './types.js';
 import { decode, encode } from './utf8.js';
-import { keyOf, numberOf } from './values.js';
+import { keyOf, numberOf, outcomeIdOf } from './values.js';
 
 export interface Request {
   id: number;
@@ -51,7 +51,7 @@ export type IoEvent =
 
 export type TestEvent = { subject_key: string } & (
   | { flag: string; variant: string }
-  | { metric: string; value?: number; attributes?: Record<string, string> }
+  | { metric: string; value?: number; attributes?: Record<string, string>; id?: string }
 );
 
 export interface Reply {
@@ -81,6 +81,8 @@ export interface Reply {
   /** Whether a usage report is in flight. */
   reporting?: boolean;
   events?: TestEvent[];
+  /** JSON text, only in the reply to `reads`. */
+  reads?: string;
 }
 
 /** `Getter` in the Rust core. */
@@ -91,6 +93,14 @@ export const enum Getter {
   integer,
   number,
   object,
+  // Boolean getters that tell the counts their default.
+  booleanOrFalse,
+  booleanOrTrue,
+}
+
+export function booleanGetter(defaultValue: unknown): Getter {
+  if (defaultValue === true) return Getter.booleanOrTrue;
+  return defaultValue === false ? Getter.booleanOrFalse : Getter.boolean;
 }
 
 interface Exports {
@@ -99,6 +109,7 @@ interface Exports {
   output: () => number;
   call: (length: number, payloadLength: number, now: number, unixMs: number) => number;
   cache: () => number;
+  keep_subject: (length: number) => void;
   value: (length: number, now: number, unixMs: number, pin: number, getter: Getter) => number;
   details: (
     length: number,
@@ -127,6 +138,8 @@ const FAILED: Details = {
 };
 const ROUNDED =
   'has an integer that a JavaScript number cannot hold, so its value is rounded; use getBigInt, or exactJson in its details';
+const UNUSABLE_ID =
+  'an outcome id is not a string, a finite number or an object with a text form, so its outcome counts each time';
 const DEFAULT_WITH_WARNING = -3;
 /** The most evaluations between two checks of the event queue. */
 const CHECK_INTERVAL_MAX = 64;
@@ -145,6 +158,8 @@ export class Core {
   readonly #input: Input;
   readonly #checkInterval: number;
   #untilCheck = 0;
+  /** The subject that the module has decoded. It keeps only one, so that none needs to be freed. */
+  #keptSubject?: EncodedSubject;
 
   /** Throws a TypeError for invalid options. */
   constructor(
@@ -231,6 +246,17 @@ export class Core {
 
   // Evaluations never throw. The module traps only if it runs out of memory, and then callers get their defaults.
 
+  /** The result can take the place of the key and the attributes in an evaluation. */
+  encodeSubject(key: unknown, attributes: unknown): EncodedSubject {
+    const keyText = keyOf(key);
+    try {
+      const length = writeSubject(this.#input, this.log, '', keyText, attributes);
+      return new EncodedSubject(keyText, this.#input.copy(length));
+    } catch {
+      return new EncodedSubject(keyText, new Uint8Array(0));
+    }
+  }
+
   /** A boolean, the JSON text of another value, or undefined for the caller's default. */
   evaluate(
     pin: number,
@@ -240,7 +266,7 @@ export class Core {
     getter: Getter,
   ): boolean | string | undefined {
     try {
-      const length = writeSubject(this.#input, this.log, flag, key, attributes);
+      const length = this.#write(flag, key, attributes);
       const result = this.#wasm.value(
         length,
         this.clock.atLatest(),
@@ -284,7 +310,7 @@ export class Core {
     record: boolean,
   ): Details {
     try {
-      const length = writeSubject(this.#input, this.log, flag, key, attributes);
+      const length = this.#write(flag, key, attributes);
       const text = this.#text(
         this.#wasm.details(
           length,
@@ -305,7 +331,7 @@ export class Core {
 
   allFlags(pin: number, key: unknown, attributes: unknown): Record<string, Details> {
     try {
-      const length = writeSubject(this.#input, this.log, '', key, attributes);
+      const length = this.#write('', key, attributes);
       const text = this.#text(
         this.#wasm.all_flags(length, this.clock.now(), this.clock.unixMs, pin),
       );
@@ -321,7 +347,7 @@ export class Core {
 
   browserFlags(pin: number, key: unknown, attributes: unknown, application: unknown): string {
     try {
-      const length = writeSubject(this.#input, this.log, application ?? '', key, attributes);
+      const length = this.#write(application ?? '', key, attributes);
       const text = this.#text(
         this.#wasm.browser_flags(length, this.clock.now(), this.clock.unixMs, pin),
       );
@@ -332,12 +358,29 @@ export class Core {
     }
   }
 
-  track(metric: unknown, key: unknown, value: unknown, attributes: unknown): void {
+  track(metric: unknown, key: unknown, value: unknown, attributes: unknown, id: unknown): void {
+    const idText = outcomeIdOf(id);
+    if (idText === undefined) this.log.warnOnce(UNUSABLE_ID);
     const hasValue = Number(value !== undefined && value !== null);
     const number = numberOf(value);
     const length = writeSubject(this.#input, this.log, metric, key, attributes);
+    this.#input.text(length, idText ?? '');
     this.#wasm.track(length, this.clock.now(), this.clock.unixMs, hasValue, number);
     this.#checkQueue();
+  }
+
+  /** Writes the input of an evaluation, and returns its length. */
+  #write(flag: unknown, key: unknown, attributes: unknown): number {
+    if (typeof key === 'string' || !EncodedSubject.is(key))
+      return writeSubject(this.#input, this.log, flag, key, attributes);
+    // This can run the application's code, so it comes before the first write.
+    const flagText = keyOf(flag) ?? '';
+    this.#input.uses++;
+    if (key !== this.#keptSubject) {
+      this.#wasm.keep_subject(this.#input.raw(0, key.bytes));
+      this.#keptSubject = key;
+    }
+    return this.#input.text(0, flagText);
   }
 
   #withValue(flag: unknown, { json, ...details }: RawDetails): Details {

@@ -6,12 +6,14 @@ import { COMMON_OPTIONS, bytesOf, connectionOptions, reportUnknown } from './opt
 import type { CommonOptions, Flushed } from './types.js';
 
 export { Flags } from './flags.js';
+export { SubjectFlags } from './subject-flags.js';
 export type {
   Attributes,
   Change,
   Details,
   Flushed,
   JsonValue,
+  OutcomeId,
   Status,
   SubjectKey,
 } from './types.js';
@@ -137,7 +139,7 @@ export class EdgeClient extends BaseClient {
 
   #start(): void {
     if (this.#isStarted) return;
-    // If this throws, the next call must try again: event ids come from the seed.
+    // If this throws, the next call must try again: the instance's id comes from the seed.
     const seed = crypto.getRandomValues(new Uint8Array(32));
     this.#isStarted = true;
     this.#connect(seed);

@@ -37,7 +37,8 @@ export class Fetcher {
   }
 
   #tell(event: IoEvent, payload?: Uint8Array): Request[] {
-    const reply = this.core.send({ op: 'io', event }, payload);
+    const random = [...crypto.getRandomValues(new Uint8Array(16))];
+    const reply = this.core.send({ op: 'io', event, random }, payload);
     const commands = reply.commands ?? [];
     for (const command of commands) {
       if (command.do === 'abort') this.#abort(command.id);

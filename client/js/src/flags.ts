@@ -1,4 +1,4 @@
-import { type Core, Getter } from './core.js';
+import { booleanGetter, type Core, Getter } from './core.js';
 import type { Attributes, Details, JsonValue, SubjectKey } from './types.js';
 
 const GETTERS = {
@@ -34,7 +34,7 @@ export class Flags {
         flag,
         arguments.length < 2 ? '' : subjectKey,
         attributes,
-        Getter.boolean,
+        Getter.booleanOrFalse,
       ) === true
     );
   }
@@ -45,7 +45,8 @@ export class Flags {
     attributes: Attributes | undefined,
     defaultValue: boolean,
   ): boolean {
-    const value = this.#core.evaluate(this.#pin, flag, subjectKey, attributes, Getter.boolean);
+    const getter = booleanGetter(defaultValue);
+    const value = this.#core.evaluate(this.#pin, flag, subjectKey, attributes, getter);
     return typeof value === 'boolean' ? value : defaultValue;
   }
 
@@ -108,8 +109,10 @@ export class Flags {
     flag: string,
     subjectKey: SubjectKey,
     attributes: Attributes,
+    defaultValue: unknown,
   ): Details {
-    return this.#core.details(this.#pin, flag, subjectKey, attributes, GETTERS[type], false);
+    const getter = type === 'boolean' ? booleanGetter(defaultValue) : GETTERS[type];
+    return this.#core.details(this.#pin, flag, subjectKey, attributes, getter, false);
   }
 
   /** The details of every flag that is not archived, at one version. Records no exposures. */

@@ -1,5 +1,6 @@
 export { Client } from './client.js';
 export { Flags } from './flags.js';
+export { SubjectFlags } from './subject-flags.js';
 export type {
   Attributes,
   Change,
@@ -7,6 +8,7 @@ export type {
   Flushed,
   JsonValue,
   Options,
+  OutcomeId,
   Status,
   SubjectKey,
 } from './types.js';

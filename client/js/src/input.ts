@@ -33,6 +33,11 @@ export class Input {
     return (this.#bytes = new Uint8Array(this.memory.buffer, start, length));
   }
 
+  /** A copy of what was written up to `end`. */
+  copy(end: number): Uint8Array {
+    return this.#bytes.slice(0, end);
+  }
+
   // Each of these returns the position after what it wrote.
 
   byte(at: number, value: number): number {

@@ -17,6 +17,19 @@ export function integerOf(json: string): bigint | undefined {
   return Number.isSafeInteger(Number(json)) ? BigInt(Number(json)) : undefined;
 }
 
+/** As `JSON.parse`, with the integers beyond 2^53 as bigints. */
+export function parse(json: string): unknown {
+  const marked = json.replace(TOKEN, (token) =>
+    INTEGER.test(token) && !Number.isSafeInteger(Number(token))
+      ? `"\\u0000bigint:${token}"`
+      : token,
+  );
+  return JSON.parse(marked, (_, item: unknown) => {
+    const isMarked = typeof item === 'string' && item.startsWith('\0bigint:');
+    return isMarked ? BigInt(item.slice('\0bigint:'.length)) : item;
+  });
+}
+
 /** As `JSON.stringify`, with bigints as integers. */
 export function stringify(value: unknown): string {
   const marked = JSON.stringify(value, (_, item: unknown) =>

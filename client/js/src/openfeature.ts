@@ -13,6 +13,7 @@ import {
 import type { Client } from './client.js';
 import type { Reply } from './core.js';
 import type { ValueType } from './flags.js';
+import type { OutcomeId } from './types.js';
 
 const REASONS: Record<string, string | undefined> = {
   TARGET_MATCH: 'TARGETING_MATCH',
@@ -76,8 +77,8 @@ export class PennonProvider implements Provider {
   }
 
   track(name: string, context: EvaluationContext, details?: TrackingEventDetails): void {
-    const { value, ...attributes } = details ?? {};
-    this.client.track(name, context.targetingKey ?? '', value, attributes);
+    const { value, pennonId, ...attributes } = details ?? {};
+    this.client.track(name, context.targetingKey ?? '', value, attributes, pennonId as OutcomeId);
   }
 
   resolveBooleanEvaluation(
@@ -128,7 +129,7 @@ export class PennonProvider implements Provider {
     { targetingKey, ...attributes }: EvaluationContext,
   ): ResolutionDetails<T> {
     const { value, variant, reason, fresh, configVersion, experiment, detail, metadata } =
-      this.client.detailsAs(type, flag, targetingKey ?? '', attributes);
+      this.client.detailsAs(type, flag, targetingKey ?? '', attributes, defaultValue);
     // After a blocked event loop, the client's timer has not reported this yet.
     if (!fresh && this.#state === ProviderEvents.Ready) this.client.status();
     const errorCode =

@@ -21,6 +21,28 @@ const UNUSABLE_ATTRIBUTE =
   'is ignored in whole or in part; use strings, finite numbers, booleans, dates and lists of them, ' +
   'under a name other than subject_key';
 
+/** A subject that was converted once, for many reads. */
+export class EncodedSubject {
+  /** Undefined if the application's key was unusable. */
+  readonly key: string | undefined;
+  readonly #bytes: Uint8Array;
+
+  constructor(key: string | undefined, bytes: Uint8Array) {
+    this.key = key;
+    this.#bytes = bytes;
+  }
+
+  /** Unlike `instanceof`, this runs no trap of an application's proxy. */
+  static is(value: unknown): value is EncodedSubject {
+    return typeof value === 'object' && value !== null && #bytes in value;
+  }
+
+  /** What `writeSubject` wrote for it, with an empty flag key. */
+  get bytes(): Uint8Array {
+    return this.#bytes;
+  }
+}
+
 /** Returns the number of bytes written. */
 export function writeSubject(
   input: Input,

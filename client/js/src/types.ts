@@ -7,6 +7,9 @@ export type Attributes = object | null;
 /** A string, a whole number, UTF-8 bytes, or an object with a text form, such as an ObjectId. */
 export type SubjectKey = string | number | bigint | object;
 
+/** What identifies an outcome, such as an order's id: a string, a number, or an object with a text form. */
+export type OutcomeId = string | number | bigint | object | null;
+
 export interface Logger {
   warn(message: string): void;
 }
@@ -21,6 +24,8 @@ export interface CommonOptions {
   clientId?: string;
   /** The service that evaluation counts are reported for. The default is `OTEL_SERVICE_NAME`, or else the program's name. */
   service?: string;
+  /** The version of your program. The default is `service.version` in `OTEL_RESOURCE_ATTRIBUTES`. */
+  serviceVersion?: string;
   /** The attribute `$host`, and the host that nodes list this client with. The default is `PENNON_HOST`, or else the host name. */
   host?: string;
   /** A snapshot to start from: a cache file, or the body of `GET …/snapshot`. */

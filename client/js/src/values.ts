@@ -37,6 +37,12 @@ export function keyOf(value: unknown): string | undefined {
   return typeof form === 'number' && Number.isSafeInteger(form) ? form.toString() : undefined;
 }
 
+/** The text of an outcome's id, as a page has it; empty without an id, and undefined if it is unusable. */
+export function outcomeIdOf(value: unknown): string | undefined {
+  if (value === undefined || value === null) return '';
+  return typeof value === 'number' && Number.isFinite(value) ? String(value) : keyOf(value);
+}
+
 /** NaN for what is not a number. */
 export function numberOf(value: unknown): number {
   const form = formOf(value);

@@ -81,6 +81,10 @@ impl Connection {
         settings::check_count(addresses.len())?;
         settings::check_client_id(&options.client_id)?;
         let identity = settings::identity(options.environment.as_deref(), options.application)?;
+        let service_version = settings::service_version(
+            options.service_version.as_deref(),
+            options.resource_attributes.as_deref(),
+        );
         let mut rng = StdRng::from_seed(options.seed);
         let mut session = Session::new(Settings {
             environment: identity.environment.clone(),
@@ -105,6 +109,7 @@ impl Connection {
                 options.service.as_deref(),
                 options.host.as_deref(),
             )
+            .service_version(service_version.as_deref())
             .on_demand(options.on_demand)
             .live_review(options.live_review != Some(false)),
             reporter: Reporter::default(),
@@ -117,6 +122,10 @@ impl Connection {
             is_edge: options.edge,
             is_closed: false,
         })
+    }
+
+    pub(crate) fn renew_id_prefix(&mut self, random: [u8; 16]) {
+        self.uploads.renew_prefix(u128::from_le_bytes(random));
     }
 
     /// Fails only for bytes to start from.

@@ -84,6 +84,7 @@ impl Flags {
     ) -> String {
         let (found, _) = self
             .page(pin)
+            .with_default(getter.boolean_default())
             .evaluate_as(flag, subject, |value| getter.accept(value).map(drop));
         if let Some((snapshot, decision)) = found.seen().filter(|_| record) {
             let now = HostClock.now();

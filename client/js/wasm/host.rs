@@ -23,6 +23,8 @@ pub(crate) struct Host {
     pub(crate) flags: Flags,
     /// None in a test client.
     connection: Option<Connection>,
+    /// What a test client's flags are set on top of: its snapshot file, if it has one.
+    test_base: State,
 }
 
 pub(crate) fn handle(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Vec<u8> {
@@ -46,6 +48,7 @@ fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Valu
             let new = host.insert(Host {
                 flags: Flags::new(policy.into(), exposures.into(), capacity),
                 connection: None,
+                test_base: State::default(),
             });
             return Ok(new.describe(None));
         }
@@ -55,6 +58,7 @@ fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Valu
     let before = host.flags.held.clone();
     let flags = &mut host.flags;
     let takes_lost = matches!(message, Message::TakeLost);
+    let asks_for_reads = matches!(message, Message::Reads);
     let log_time = match message {
         Message::LogLosses | Message::TakeLost => Duration::MAX,
         _ => HostClock.now(),
@@ -71,32 +75,55 @@ fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Valu
         (
             Message::SetFlags {
                 flags: set,
+                removed,
                 version,
                 stale,
             },
             None,
-        ) => flags.held = Some(Arc::new(compile(set, version, stale)?)),
-        (Message::Io { event }, Some(connection)) => connection.handle(event, payload, flags)?,
+        ) => {
+            let state = State {
+                version,
+                stale,
+                ..host.test_base.clone()
+            };
+            flags.held = Some(Arc::new(compile(state, set, &removed)?));
+            flags.recorder.log_reads();
+        }
+        (Message::LoadSnapshot, None) => {
+            let state = State::from_snapshot(payload)?;
+            flags.held = Some(Arc::new(state.hold(state.load()?)));
+            host.test_base = state;
+        }
+        (Message::Io { event, random }, Some(connection)) => {
+            if let Some(random) = random {
+                connection.renew_id_prefix(random);
+            }
+            connection.handle(event, payload, flags)?;
+        }
         _ => {}
     }
     let mut reply = host.describe(before.as_ref());
     if takes_lost {
         reply["lost"] = json!(host.flags.recorder.take_lost());
     }
+    if asks_for_reads {
+        // As text, because JavaScript would round the large integers of a reply.
+        reply["reads"] = json!(serde_json::to_string(&host.flags.recorder.reads())?);
+    }
     reply["lossWarning"] = json!(host.flags.loss_warning(log_time));
     Ok(reply)
 }
 
 fn compile(
+    mut state: State,
     flags: BTreeMap<String, TestFlag>,
-    version: u64,
-    stale: bool,
+    removed: &[String],
 ) -> Result<ClientSnapshot, String> {
-    let mut state = State {
-        version,
-        stale,
-        ..State::default()
-    };
+    // No flag has an invalid key, so there is nothing to remove for one.
+    let valid = removed
+        .iter()
+        .filter_map(|key| FlagKey::try_from(key.as_str()).ok());
+    state.removed.extend(valid);
     for (key, flag) in flags {
         let valid = FlagKey::try_from(key.as_str());
         state.flags.insert(

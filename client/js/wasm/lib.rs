@@ -32,6 +32,8 @@ struct Instance {
     input: Vec<u8>,
     output: Vec<u8>,
     host: Option<Host>,
+    /// See [`keep_subject`].
+    kept_subject: Option<Subject>,
 }
 
 thread_local! {
@@ -77,13 +79,25 @@ pub extern "C" fn cache() -> usize {
     })
 }
 
+/// Keeps the subject of the input, for the evaluations whose input ends after the flag key.
+#[unsafe(no_mangle)]
+pub extern "C" fn keep_subject(len: usize) {
+    INSTANCE.with_borrow_mut(|instance| {
+        let mut reader = subject::Reader(&instance.input[..len]);
+        let _flag = reader.text();
+        instance.kept_subject = reader.text().map(|key| Subject::borrowed(key, reader));
+    });
+}
+
 /// Evaluates a flag on a pinned snapshot, or with `pin` 0 on the current one. Returns 0 for the caller's default, -1 for
 /// `false`, -2 for `true`, -3 for the default with a [`warning`], or the length of a JSON value.
 #[unsafe(no_mangle)]
 pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32, getter: u32) -> isize {
     with_subject(len, now, unix, |flags, flag, subject, output| {
-        let encoded = flags.page(pin).value_as(flag, subject, |value| {
-            let value = Getter::numbered(getter).accept(value)?;
+        let getter = Getter::numbered(getter);
+        let page = flags.page(pin).with_default(getter.boolean_default());
+        let encoded = page.value_as(flag, subject, |value| {
+            let value = getter.accept(value)?;
             Some(match value.as_bool() {
                 Some(value) => -1 - isize::from(value),
                 None => write(output, value.as_json()),
@@ -155,14 +169,19 @@ pub extern "C" fn check_queue() -> isize {
     })
 }
 
-/// Records an outcome. The metric takes the place of the flag, and its attributes that of the subject's.
+/// Records an outcome. The metric takes the place of the flag, and its attributes that of the subject's. Its id is the text
+/// after those `len` bytes.
 #[unsafe(no_mangle)]
 pub extern "C" fn track(len: usize, now: f64, unix: f64, has_value: u32, value: f64) -> isize {
+    let id = INSTANCE.with_borrow(|instance| {
+        let mut reader = subject::Reader(&instance.input[len..]);
+        reader.text().unwrap_or_default().to_owned()
+    });
     with_subject(len, now, unix, |flags, metric, subject, _| {
         let value = (has_value != 0).then_some(value);
         flags
             .recorder
-            .track_with(metric, subject, value, outcome_attributes(subject));
+            .track_once(metric, subject, &id, value, outcome_attributes(subject));
         0
     })
 }
@@ -177,12 +196,19 @@ fn with_subject(
     clock::set(now, unix);
     INSTANCE.with_borrow_mut(|instance| {
         let mut reader = subject::Reader(&instance.input[..len]);
-        let (Some(host), Some(flag), Some(key)) = (&instance.host, reader.text(), reader.text())
-        else {
+        let (Some(host), Some(flag)) = (&instance.host, reader.text()) else {
             return 0;
         };
-        let subject = Subject::borrowed(key, reader);
-        run(&host.flags, flag, &subject, &mut instance.output)
+        let given;
+        let subject = match (reader.text(), &instance.kept_subject) {
+            (Some(key), _) => {
+                given = Subject::borrowed(key, reader);
+                &given
+            }
+            (None, Some(kept)) => kept,
+            (None, None) => return 0,
+        };
+        run(&host.flags, flag, subject, &mut instance.output)
     })
 }
 

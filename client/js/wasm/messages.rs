@@ -38,12 +38,20 @@ pub(crate) enum Message {
     /// Replaces the flags of a test client.
     SetFlags {
         flags: BTreeMap<String, TestFlag>,
+        /// The flags of the snapshot file to hide.
+        removed: Vec<String>,
         version: u64,
         stale: bool,
     },
+    /// The payload is the snapshot file of a test client.
+    LoadSnapshot,
+    /// Asks for the reads of a test client.
+    Reads,
     /// Something for the connection.
     Io {
         event: Io,
+        /// New randomness, for the ids of the events that this message takes from the queue.
+        random: Option<[u8; 16]>,
     },
 }
 
@@ -112,6 +120,9 @@ pub(crate) struct Options {
     pub(crate) token: Option<String>,
     pub(crate) client_id: String,
     pub(crate) service: Option<String>,
+    pub(crate) service_version: Option<String>,
+    /// The value of `OTEL_RESOURCE_ATTRIBUTES`.
+    pub(crate) resource_attributes: Option<String>,
     pub(crate) host: Option<String>,
     pub(crate) staleness_max_ms: Option<f64>,
     #[serde(default)]

@@ -345,6 +345,20 @@ test('track sends only the details that a metric names, also from a page that cl
   assert.doesNotMatch(sent.join(), /email/);
 });
 
+test('counts have the default of a boolean read', async (t) => {
+  const page = await start(await (await site.visitor(t)).open('/bare'), ADA);
+  const counts = [];
+  page.on('request', (request) => counts.push(...(request.postDataJSON()?.counts ?? [])));
+  await page.evaluate(`read('${FLAG}', true), read(), read(), read('missing', true)`);
+  await page.evaluate(`flags.getStringValue('${FLAG}', ''), provider.flush()`);
+  assert.deepEqual(counts, [
+    { flag: FLAG, result: 'variant', name: 'on', default: true, count: 1 },
+    { flag: FLAG, result: 'variant', name: 'on', default: false, count: 2 },
+    { flag: 'missing', result: 'not_found', default: true, count: 1 },
+    { flag: FLAG, result: 'wrong_type', count: 1 },
+  ]);
+});
+
 test('track uses the key of its context', async (t) => {
   const page = await start(await (await site.visitor(t)).open('/bare'), {
     targetingKey: 'current',

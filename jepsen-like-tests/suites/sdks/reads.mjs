@@ -1,6 +1,7 @@
 // The getters of the conformance kit.
 
 const GETTERS = {
+  enabled: 'isEnabled',
   boolean: 'getBoolean',
   string: 'getString',
   integer: 'getBigInt',
@@ -16,9 +17,10 @@ const RESOLVERS = {
 };
 
 /** Makes one read, through the OpenFeature provider if there is one and it has this getter. */
-export function perform(flags, { flag, getter, key, attributes }, provider) {
+export function perform(flags, { flag, getter, key, attributes, default: fallback }, provider) {
   if (getter === 'all') return flags.allFlags(key, attributes);
   if (getter === 'browser') return flags.browserFlags(key, attributes);
-  if (!provider || !RESOLVERS[getter]) return flags[GETTERS[getter]](flag, key, attributes);
-  return provider[RESOLVERS[getter]](flag, undefined, { targetingKey: key, ...attributes });
+  if (!provider || !RESOLVERS[getter])
+    return flags[GETTERS[getter]](flag, key, attributes, fallback);
+  return provider[RESOLVERS[getter]](flag, fallback, { targetingKey: key, ...attributes });
 }

@@ -6,7 +6,7 @@ import { EdgeClient } from 'pennon/edge';
 import { PennonProvider } from 'pennon/openfeature';
 import { perform } from './reads.mjs';
 
-const [file, url, runtime] = process.argv.slice(2);
+const [file, url, runtime, list = 'cases'] = process.argv.slice(2);
 const kit = JSON.parse(readFileSync(file, 'utf8'));
 
 async function open(name, warnings) {
@@ -18,7 +18,7 @@ async function open(name, warnings) {
 }
 
 const warnings = [];
-for (const [n, { reads }] of kit.cases.entries()) {
+for (const [n, { reads }] of kit[list].entries()) {
   warnings.push([]);
   const client = await open(n, warnings[n]);
   const provider = runtime === 'provider' ? new PennonProvider(client) : undefined;

@@ -265,8 +265,12 @@ export class PennonWebProvider implements Provider {
     const found = held && this.#failures > 0 ? asStale(held) : held;
     const details = detailsOf(found, type, flag, defaultValue);
     const { errorCode, variant, flagMetadata } = details;
+    const counted = { flag, default: type === 'boolean' ? Boolean(defaultValue) : undefined };
     if (errorCode) {
-      this.#reports.count(this.#context, { flag, result: found ? 'wrong_type' : 'not_found' });
+      this.#reports.count(this.#context, {
+        ...counted,
+        result: found ? 'wrong_type' : 'not_found',
+      });
       if (this.#isNew(flag)) warn(`${details.errorMessage}, so the default in the code applies`);
       return details;
     }
@@ -275,7 +279,9 @@ export class PennonWebProvider implements Provider {
     const isServed = found?.value !== undefined;
     this.#reports.count(
       this.#context,
-      isServed ? { flag, result: 'variant', name: variant } : { flag, result: 'default' },
+      isServed
+        ? { ...counted, result: 'variant', name: variant }
+        : { ...counted, result: 'default' },
     );
     // A variant of null is an exposure, but the default that replaces a stale value is not.
     const isSeen = isServed || !(details.reason === 'STALE' && flagMetadata?.on_stale);

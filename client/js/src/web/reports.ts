@@ -32,6 +32,8 @@ interface Count {
   flag: string;
   result: 'variant' | 'default' | 'not_found' | 'wrong_type';
   name?: string;
+  /** The default in the code, for a boolean read. */
+  default?: boolean;
 }
 
 /** The first read of a flag's variant in a context. */
@@ -126,7 +128,7 @@ export class Reports {
   }
 
   count(context: EvaluationContext, count: Count): void {
-    const key = `${count.flag} ${count.result} ${count.name}`;
+    const key = `${count.flag} ${count.result} ${count.name} ${count.default}`;
     const { counts } = this.#open?.counts[key] ? this.#open : this.#report(context);
     (counts[key] ??= { ...count, count: 0 }).count++;
     this.#sendWithin(COUNTS_MS);
