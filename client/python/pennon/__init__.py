@@ -7,6 +7,7 @@ if flags.is_enabled("checkout.new-ui", "user-42", {"country": "DE"}):
 
 from ._client import Client
 from ._flags import Flags
+from ._subject_flags import SubjectFlags
 from ._types import Change, Details, Status
 
-__all__ = ["Change", "Client", "Details", "Flags", "Status"]
+__all__ = ["Change", "Client", "Details", "Flags", "Status", "SubjectFlags"]

@@ -11,7 +11,8 @@ from typing import Any, Literal
 from . import _native, _process
 from ._flags import Flags
 from ._listener import Listener
-from ._types import Attributes, Change, StalePolicy, Status, SubjectKey
+from ._subject_flags import SubjectFlags
+from ._types import Attributes, Change, OutcomeId, StalePolicy, Status, SubjectKey
 
 # How long a client that starts from a cache waits for a node, in seconds.
 SETTLE_MAX = 1.0
@@ -40,6 +41,7 @@ class Client(Flags):
         application: str | None = None,
         client_id: str | None = None,
         service: str | None = None,
+        service_version: str | None = None,
         host: str | None = None,
         on_demand: bool = False,
         live_review: bool = True,
@@ -72,6 +74,7 @@ class Client(Flags):
             "application": application,
             "client_id": client_id,
             "service": service or _default_service(),
+            "service_version": service_version or None,
             "host": host,
             "on_demand": on_demand,
             "live_review": live_review,
@@ -152,18 +155,30 @@ class Client(Flags):
         """
         return Flags(self._native.pin())
 
+    def for_subject(
+        self, subject_key: SubjectKey, attributes: Attributes = None
+    ) -> SubjectFlags:
+        """A pin with a subject, for one request.
+
+        The subject is converted now, so later changes to `attributes` have no effect.
+        """
+        return SubjectFlags(self._native.for_subject(subject_key, attributes))
+
     def track(
         self,
         metric: str,
         subject_key: SubjectKey,
         value: float | None = None,
         attributes: Attributes = None,
+        *,
+        id: OutcomeId = None,
     ) -> None:
         """Queues an outcome for experiments. An invalid one counts as dropped.
 
         Of the attributes, only those that a metric's filter or an experiment's unit names are sent.
+        With an `id`, such as an order's, it counts once, however many processes and pages track it.
         """
-        self._native.track(metric, subject_key, value, attributes)
+        self._native.track(metric, subject_key, value, attributes, id)
 
     def wait_for(self, version: int, timeout: float = 10.0) -> None:
         """Blocks until this version or a later one is applied, or raises TimeoutError."""

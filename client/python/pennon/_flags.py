@@ -7,6 +7,14 @@ from ._types import Attributes, Details, SubjectKey
 
 # `Getter` in the Rust core. Plain integers, because an enum would slow down every read.
 ANY, BOOLEAN, STRING, INTEGER, NUMBER, OBJECT = range(6)
+# Boolean getters that tell the counts their default.
+BOOLEAN_OR_FALSE, BOOLEAN_OR_TRUE = 6, 7
+
+
+def boolean_getter(default: object) -> int:
+    if default is True:
+        return BOOLEAN_OR_TRUE
+    return BOOLEAN_OR_FALSE if default is False else BOOLEAN
 
 
 class Flags:
@@ -24,7 +32,9 @@ class Flags:
         self, flag: str, subject_key: SubjectKey = "", attributes: Attributes = None
     ) -> bool:
         """Whether a boolean flag is true for the subject."""
-        return self._native.value(flag, subject_key, attributes, BOOLEAN) is True
+        return (
+            self._native.value(flag, subject_key, attributes, BOOLEAN_OR_FALSE) is True
+        )
 
     def get_bool(
         self,
@@ -34,7 +44,14 @@ class Flags:
         *,
         default: bool,
     ) -> bool:
-        value = self._native.value(flag, subject_key, attributes, BOOLEAN)
+        # `boolean_getter`, without the cost of a call.
+        if default is False:
+            getter = BOOLEAN_OR_FALSE
+        elif default is True:
+            getter = BOOLEAN_OR_TRUE
+        else:
+            getter = BOOLEAN
+        value = self._native.value(flag, subject_key, attributes, getter)
         return default if value is None else value
 
     def get_str(

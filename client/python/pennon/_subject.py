@@ -47,6 +47,18 @@ def normalize(
     return _key(flag) or "", subject_key or "", flat
 
 
+def outcome_id(value: object, reported: set[str]) -> str:
+    """The text of an id, which for a number is the text that a page gives it. Empty if it is unusable."""
+    if (text := _key(value)) is not None:
+        return text
+    if isinstance(value, float) and math.isfinite(value):
+        # JavaScript's `String` uses an exponent only outside this range.
+        shortest = Decimal(repr(float(value))).normalize()
+        return format(shortest, "f" if 1e-6 <= abs(value) < 1e21 else "e")
+    _warn(reported, "an outcome id", value, "its outcome counts each time")
+    return ""
+
+
 def _warn(reported: set[str], what: str, value: object, effect: str) -> None:
     if what in reported or len(reported) > WARNINGS_MAX:
         return

@@ -8,6 +8,7 @@ from typing import Any, Literal, NamedTuple
 # The types that `_subject.py` converts have no common base class.
 SubjectKey = object
 Attributes = object
+OutcomeId = object
 StalePolicy = Literal["serve-last-good", "return-default"]
 
 

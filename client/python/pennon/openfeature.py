@@ -14,7 +14,7 @@ from openfeature.provider import AbstractProvider, Metadata
 from openfeature.track import TrackingEventDetails
 
 from ._client import Client
-from ._flags import BOOLEAN, INTEGER, NUMBER, OBJECT, STRING
+from ._flags import INTEGER, NUMBER, OBJECT, STRING, boolean_getter
 from ._types import Change, Details, Status
 
 REASONS = {
@@ -131,7 +131,11 @@ class PennonProvider(AbstractProvider):
     ) -> None:
         details = tracking_event_details or TrackingEventDetails()
         key = _key_of(evaluation_context)
-        self._client.track(tracking_event_name, key, details.value, details.attributes)
+        attributes = dict(details.attributes)
+        outcome_id = attributes.pop("pennonId", None)
+        self._client.track(
+            tracking_event_name, key, details.value, attributes, id=outcome_id
+        )
 
     def _resolve(
         self,
@@ -178,7 +182,8 @@ class PennonProvider(AbstractProvider):
         default_value: bool,
         evaluation_context: EvaluationContext | None = None,
     ) -> FlagResolutionDetails[bool]:
-        return self._resolve(flag_key, default_value, evaluation_context, BOOLEAN, bool)
+        getter = boolean_getter(default_value)
+        return self._resolve(flag_key, default_value, evaluation_context, getter, bool)
 
     def resolve_string_details(
         self,

@@ -1,7 +1,9 @@
 """A client for application tests. It evaluates real snapshots and connects to nothing."""
 
 import json
+import os
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from . import _native
@@ -23,8 +25,19 @@ class Outcome(NamedTuple):
     value: float | None
 
 
+class Read(NamedTuple):
+    flag: str
+    subject_key: str
+    attributes: dict[str, Any]
+    """As rules see them. Nested ones have dotted names."""
+
+
 class TestClient(Client):
-    """A `Client` whose flags are set from code. Callbacks run before a setter returns."""
+    """A `Client` whose flags are set from code. Callbacks run before a setter returns.
+
+    `snapshot_file` has flags and rules to start from, in any form that `bootstrap` takes.
+    A flag that is set from code replaces the file's. An invalid file raises ValueError.
+    """
 
     __test__ = False
 
@@ -32,9 +45,13 @@ class TestClient(Client):
         self,
         flags: Mapping[str, Any] | None = None,
         *,
+        snapshot_file: str | os.PathLike[str] | None = None,
         stale_policy: StalePolicy = "serve-last-good",
     ) -> None:
-        self._test = _native.TestFlags(stale_policy)
+        file = None
+        if snapshot_file is not None:
+            file = (os.fspath(snapshot_file), Path(snapshot_file).read_bytes())
+        self._test = _native.TestFlags(stale_policy, file)
         Flags.__init__(self, self._test.flags())
         self._environment = "test"
         self._endpoints = 1
@@ -80,6 +97,16 @@ class TestClient(Client):
     def outcome_attributes(self) -> list[dict[str, str]]:
         """The attributes of each of the outcomes, as text."""
         return self._test.outcome_attributes()
+
+    @property
+    def outcome_ids(self) -> list[str | None]:
+        """The id that each of the outcomes was tracked with, as text."""
+        return self._test.outcome_ids()
+
+    @property
+    def reads(self) -> list[Read]:
+        """The latest 10,000 reads of single flags, oldest first."""
+        return [Read(**fields) for fields in json.loads(self._test.reads())]
 
     def _replace(self, flag: str, definition: str | None) -> None:
         if change := self._test.replace(flag, definition):

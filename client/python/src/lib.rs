@@ -7,6 +7,7 @@ mod options;
 mod os;
 mod results;
 mod subject;
+mod subject_flags;
 mod task;
 mod testing;
 
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::testing::TestClient;
-use pennon_client::{Client, Freshness, Page, Pinned};
+use pennon_client::{Client, Freshness, Page, Pinned, Subject};
 use pennon_client_core::evaluation::Getter;
 use pennon_client_core::exposures::outcome_attributes;
 use pyo3::exceptions::PyValueError;
@@ -23,7 +24,8 @@ use pyo3::types::{PyDict, PySet, PyString};
 
 use crate::live::Live;
 use crate::options::Options;
-use crate::subject::with_subject;
+use crate::subject::{outcome_id, with_subject};
+use crate::subject_flags::SubjectFlags;
 use crate::task::Task;
 
 #[derive(Clone)]
@@ -71,6 +73,70 @@ impl Flags {
             (Some(pinned), _) => run(pinned.page()),
         }
     }
+
+    #[inline(always)]
+    fn value_for<'py>(
+        &self,
+        py: Python<'py>,
+        flag: &str,
+        subject: &Subject,
+        getter: Getter,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let mut may_warn = false;
+        let value = self.read(py, |page| {
+            let page = page.with_default(getter.boolean_default());
+            let (found, value) = page.evaluate_as(flag, subject, |value| {
+                let value = getter.accept(value)?;
+                Some(results::value(py, Some(value)))
+            });
+            // A stale pin can give a fresh result, from the client's version.
+            let is_from_other_version = found.snapshot_version() != page.version();
+            may_warn = found.freshness() == Freshness::Stale || is_from_other_version;
+            value.unwrap_or_else(|| results::value(py, None))
+        })?;
+        // A fresh read that finds its value has no warning.
+        if may_warn || value.is_none() {
+            log::after_evaluation(py)?;
+        }
+        Ok(value)
+    }
+
+    fn details_for<'py>(
+        &self,
+        py: Python<'py>,
+        flag: &str,
+        subject: &Subject,
+        getter: Getter,
+        record: bool,
+    ) -> PyResult<Bound<'py, PyDict>> {
+        let details = self.read(py, |page| {
+            let page = page.with_default(getter.boolean_default());
+            let (evaluation, _) =
+                page.evaluate_as(flag, subject, |value| getter.accept(value).map(drop));
+            if record {
+                self.with_client(py, |client| client.record_exposure(&evaluation, subject));
+            }
+            results::details(py, &evaluation)
+        });
+        log::after_evaluation(py)?;
+        details
+    }
+
+    fn all_flags_for<'py>(
+        &self,
+        py: Python<'py>,
+        subject: &Subject,
+    ) -> PyResult<Bound<'py, PyDict>> {
+        let all = self.read(py, |page| {
+            let all = PyDict::new(py);
+            for (flag, evaluation) in page.all_flags(subject) {
+                all.set_item(flag, results::details(py, &evaluation)?)?;
+            }
+            Ok(all)
+        });
+        log::after_evaluation(py)?;
+        all
+    }
 }
 
 #[pymethods]
@@ -89,24 +155,9 @@ impl Flags {
     ) -> PyResult<Bound<'py, PyAny>> {
         let py = flag.py();
         let getter = Getter::numbered(getter);
-        let mut may_warn = false;
-        let value = with_subject(flag, key, attributes, &self.reported, |flag, subject| {
-            self.read(py, |page| {
-                let (found, value) = page.evaluate_as(flag, subject, |value| {
-                    let value = getter.accept(value)?;
-                    Some(results::value(py, Some(value)))
-                });
-                // A stale pin can give a fresh result, from the client's version.
-                let is_from_other_version = found.snapshot_version() != page.version();
-                may_warn = found.freshness() == Freshness::Stale || is_from_other_version;
-                value.unwrap_or_else(|| results::value(py, None))
-            })
-        })??;
-        // A fresh read that finds its value has no warning.
-        if may_warn || value.is_none() {
-            log::after_evaluation(py)?;
-        }
-        Ok(value)
+        with_subject(flag, key, attributes, &self.reported, |flag, subject| {
+            self.value_for(py, flag, subject, getter)
+        })?
     }
 
     fn details<'py>(
@@ -119,18 +170,9 @@ impl Flags {
     ) -> PyResult<Bound<'py, PyDict>> {
         let py = flag.py();
         let getter = Getter::numbered(getter);
-        let details = with_subject(flag, key, attributes, &self.reported, |flag, subject| {
-            self.read(py, |page| {
-                let (evaluation, _) =
-                    page.evaluate_as(flag, subject, |value| getter.accept(value).map(drop));
-                if record {
-                    self.with_client(py, |client| client.record_exposure(&evaluation, subject));
-                }
-                results::details(py, &evaluation)
-            })
-        })?;
-        log::after_evaluation(py)?;
-        details
+        with_subject(flag, key, attributes, &self.reported, |flag, subject| {
+            self.details_for(py, flag, subject, getter, record)
+        })?
     }
 
     fn all_flags<'py>(
@@ -140,17 +182,9 @@ impl Flags {
     ) -> PyResult<Bound<'py, PyDict>> {
         let py = key.py();
         let no_flag = PyString::new(py, "").into_any();
-        let all = with_subject(&no_flag, key, attributes, &self.reported, |_, subject| {
-            self.read(py, |page| {
-                let all = PyDict::new(py);
-                for (flag, evaluation) in page.all_flags(subject) {
-                    all.set_item(flag, results::details(py, &evaluation)?)?;
-                }
-                Ok(all)
-            })
-        })?;
-        log::after_evaluation(py)?;
-        all
+        with_subject(&no_flag, key, attributes, &self.reported, |_, subject| {
+            self.all_flags_for(py, subject)
+        })?
     }
 
     #[pyo3(signature = (key, attributes, application))]
@@ -175,8 +209,10 @@ impl Flags {
         key: &Bound<'_, PyAny>,
         value: Option<&Bound<'_, PyAny>>,
         attributes: &Bound<'_, PyAny>,
+        id: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
         let py = key.py();
+        let id = outcome_id(id, &self.reported)?;
         // The client counts a value that is not finite as dropped.
         let value = value.map(|value| value.extract().unwrap_or(f64::NAN));
         with_subject(
@@ -187,7 +223,7 @@ impl Flags {
             |metric, subject| {
                 let attributes = outcome_attributes(subject);
                 self.with_client(py, |client| {
-                    client.track_with(metric, subject, value, attributes)
+                    client.track_once_with(metric, subject, &id, value, attributes)
                 });
             },
         )
@@ -206,6 +242,20 @@ impl Flags {
             pinned_by,
             reported: self.reported.clone_ref(py),
         }
+    }
+
+    fn for_subject(
+        &self,
+        key: &Bound<'_, PyAny>,
+        attributes: &Bound<'_, PyAny>,
+    ) -> PyResult<SubjectFlags> {
+        let py = key.py();
+        let no_flag = PyString::new(py, "").into_any();
+        let subject = with_subject(&no_flag, key, attributes, &self.reported, |_, subject| {
+            subject.clone()
+        })?;
+        let pin = self.pin(py);
+        Ok(SubjectFlags { pin, subject })
     }
 
     fn version(&self, py: Python<'_>) -> Option<u64> {
@@ -255,5 +305,6 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     log::install();
     module.add_function(wrap_pyfunction!(os::limit_sigterm_delay, module)?)?;
     module.add_class::<Flags>()?;
+    module.add_class::<SubjectFlags>()?;
     module.add_class::<testing::TestFlags>()
 }

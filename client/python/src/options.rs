@@ -18,6 +18,7 @@ pub(crate) struct Options {
     application: Option<String>,
     client_id: Option<String>,
     service: String,
+    service_version: Option<String>,
     host: Option<String>,
     on_demand: bool,
     live_review: bool,
@@ -65,7 +66,7 @@ impl Options {
         }
         optional!(
             token => token, token_file => token_file, application => application, client_id => client_id,
-            host => host, proxy => proxy, cache_file => cache_file, bootstrap => bootstrap
+            service_version => service_version, host => host, proxy => proxy, cache_file => cache_file, bootstrap => bootstrap
         );
         if let Some(pem) = &self.ca {
             builder = builder.root_certificate_from(pem.clone(), self.ca_file.as_deref());

@@ -1,5 +1,7 @@
 //! Builds a subject from Python values. Anything unusual is first made plain by `pennon/_subject.py`.
 
+use std::borrow::Cow;
+
 use pennon_client::{Attribute, AttributeValue, Scalar, Subject};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -25,6 +27,41 @@ pub(crate) fn with_subject<'py, T>(
         (Some(flag), Some(subject)) => Ok(run(flag, &subject)),
         _ => Err(PyTypeError::new_err("the subject could not be converted")),
     }
+}
+
+/// The text of a flag key, for a subject that is converted already.
+#[inline]
+pub(crate) fn flag_key<'a>(
+    flag: &'a Bound<'_, PyAny>,
+    reported: &Py<PySet>,
+) -> PyResult<Cow<'a, str>> {
+    if let Some(flag) = text(flag) {
+        return Ok(flag.into());
+    }
+    let py = flag.py();
+    let no_key = PyString::new(py, "").into_any();
+    let no_attributes = py.None().into_bound(py);
+    with_subject(flag, &no_key, &no_attributes, reported, |flag, _| {
+        flag.to_owned().into()
+    })
+}
+
+/// The text of an outcome's id. It is empty if there is none.
+pub(crate) fn outcome_id<'a>(
+    id: &'a Bound<'_, PyAny>,
+    reported: &Py<PySet>,
+) -> PyResult<Cow<'a, str>> {
+    if id.is_none() {
+        return Ok("".into());
+    }
+    if let Some(id) = text(id) {
+        return Ok(id.into());
+    }
+    let module = id.py().import("pennon._subject")?;
+    let id: String = module
+        .call_method1("outcome_id", (id, reported))?
+        .extract()?;
+    Ok(id.into())
 }
 
 /// Runs no Python code, so nothing can change the dictionary meanwhile.

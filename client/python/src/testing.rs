@@ -16,10 +16,16 @@ pub(crate) struct TestFlags(TestClient);
 
 #[pymethods]
 impl TestFlags {
+    /// `file` is the name and the content of a snapshot file.
     #[new]
-    fn new(stale_policy: &str) -> PyResult<TestFlags> {
+    fn new(stale_policy: &str, file: Option<(String, Vec<u8>)>) -> PyResult<TestFlags> {
         let policy = options::stale_policy(stale_policy)?;
-        Ok(TestFlags(TestClient::with_policy(policy)))
+        let Some((name, bytes)) = file else {
+            return Ok(TestFlags(TestClient::with_policy(policy)));
+        };
+        let client = TestClient::from_snapshot_with_policy(bytes, policy)
+            .map_err(|why| PyValueError::new_err(format!("{name}: {why}")))?;
+        Ok(TestFlags(client))
     }
 
     fn flags(&self, py: Python<'_>) -> PyResult<Flags> {
@@ -62,6 +68,16 @@ impl TestFlags {
         events.map(|e| (e.metric, e.subject_key, e.value)).collect()
     }
 
+    fn outcome_ids(&self) -> Vec<Option<String>> {
+        let events = self.0.outcomes().into_iter();
+        events.map(|outcome| outcome.id).collect()
+    }
+
+    /// As JSON.
+    fn reads(&self) -> PyResult<String> {
+        serde_json::to_string(&self.0.reads()).map_err(|why| PyValueError::new_err(why.to_string()))
+    }
+
     fn outcome_attributes(&self) -> Vec<BTreeMap<String, String>> {
         let events = self.0.outcomes().into_iter();
         events.map(|outcome| outcome.attributes).collect()
@@ -81,7 +97,7 @@ fn validated(key: &str, json: &str) -> Result<Flag, String> {
     let state = State {
         flags: [(key, flag.clone())].into(),
         version: 1,
-        stale: false,
+        ..State::default()
     };
     state.load().map(|_| flag)
 }
