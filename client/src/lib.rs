@@ -97,6 +97,7 @@ pub use error::{Error, Problem};
 pub use eval::evaluation::{Evaluation, Page, Reason, StalePolicy};
 pub use eval::flags::{Client, Pinned};
 pub use eval::status::{Status, StatusWatch};
+pub use eval::subject_flags::SubjectFlags;
 pub use exposures::{
     EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures, Flushed, OutcomeEvent,
 };

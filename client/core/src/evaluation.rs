@@ -220,7 +220,7 @@ impl Evaluation<'static> {
         subject: &Subject,
     ) -> Evaluation<'static> {
         let page = Page::new(held.as_deref(), terms);
-        let (outcome, _) = page.read(page.judge(), flag, subject, |_| Some(()));
+        let (outcome, _) = page.read(page.judge(), flag, subject, None, |_| Some(()));
         Evaluation {
             held: HeldRef::Guarded(held),
             outcome,
@@ -438,7 +438,7 @@ impl<'a> Page<'a> {
         if let Some(current) = self.replacement(judgement, flag) {
             return self.read_replacement(current, flag, subject, convert);
         }
-        let (outcome, value) = self.read(judgement, flag, subject, convert);
+        let (outcome, value) = self.read(judgement, flag, subject, self.default, convert);
         let held = HeldRef::Borrowed(self.held);
         (Evaluation { held, outcome }, value)
     }
@@ -452,11 +452,23 @@ impl<'a> Page<'a> {
         subject: &Subject,
         convert: impl FnOnce(ValueRef<'_>) -> Option<T>,
     ) -> Option<T> {
+        self.read_value(flag, subject, self.default, convert)
+    }
+
+    #[inline(always)]
+    fn read_value<T>(
+        &self,
+        flag: &str,
+        subject: &Subject,
+        default: Option<bool>,
+        convert: impl FnOnce(ValueRef<'_>) -> Option<T>,
+    ) -> Option<T> {
         let judgement = self.judge();
         if let Some(current) = self.replacement(judgement, flag) {
-            return self.read_replacement(current, flag, subject, convert).1;
+            let page = self.with_default(default);
+            return page.read_replacement(current, flag, subject, convert).1;
         }
-        self.read(judgement, flag, subject, convert).1
+        self.read(judgement, flag, subject, default, convert).1
     }
 
     /// Every read begins here, so that a stale one can warn. A page without a snapshot is stale.
@@ -507,8 +519,8 @@ impl<'a> Page<'a> {
         subject: &Subject,
         convert: impl FnOnce(ValueRef<'_>) -> Option<T>,
     ) -> (Evaluation<'a>, Option<T>) {
-        let page = Page::new(Some(&current), self.terms).with_default(self.default);
-        let (outcome, value) = page.read(page.judge(), flag, subject, convert);
+        let page = Page::new(Some(&current), self.terms);
+        let (outcome, value) = page.read(page.judge(), flag, subject, self.default, convert);
         let held = HeldRef::owned(current);
         (Evaluation { held, outcome }, value)
     }
@@ -520,6 +532,7 @@ impl<'a> Page<'a> {
         judgement: Judgement,
         flag: &str,
         subject: &Subject,
+        default: Option<bool>,
         convert: impl FnOnce(ValueRef<'a>) -> Option<T>,
     ) -> (Outcome, Option<T>) {
         let counts = self.terms.exposures.counts();
@@ -531,7 +544,7 @@ impl<'a> Page<'a> {
             is_wrong_type: false,
         };
         let Some(held) = self.held else {
-            counts.read_without_snapshot(flag, self.default);
+            counts.read_without_snapshot(flag, default);
             return (outcome, None);
         };
         if let Some(log) = self.terms.exposures.read_log() {
@@ -555,14 +568,7 @@ impl<'a> Page<'a> {
         outcome.decision = decision;
         if self.gives_default(held, decision, outcome.freshness) {
             outcome.reason = Reason::Stale;
-            counts.read(
-                snapshot,
-                flag,
-                hash,
-                decision,
-                ReadResult::Default,
-                self.default,
-            );
+            counts.read(snapshot, flag, hash, decision, ReadResult::Default, default);
             return (outcome, None);
         }
         outcome.reason = Reason::Decided(decision.reason());
@@ -581,7 +587,7 @@ impl<'a> Page<'a> {
                 .exposures
                 .due(snapshot, decision, subject, outcome.at);
         }
-        counts.read(snapshot, flag, hash, decision, result, self.default);
+        counts.read(snapshot, flag, hash, decision, result, default);
         counts.attribute(snapshot, hash, decision, &fault);
         (outcome, value)
     }
@@ -669,8 +675,9 @@ impl<'a> Page<'a> {
     /// As `Client::bool`.
     #[inline]
     pub fn bool(&self, flag: &str, subject: &Subject, default: bool) -> bool {
-        let page = self.with_default(Some(default));
-        let value = page.value_as(flag, subject, |value| value.as_bool());
+        // Not through `with_default`: copying the page would cost a pin a tenth of the read.
+        let convert = |value: ValueRef<'_>| value.as_bool();
+        let value = self.read_value(flag, subject, Some(default), convert);
         value.unwrap_or(default)
     }
 
@@ -696,7 +703,7 @@ impl<'a> Page<'a> {
             let (_, value) = self.read_replacement(current, flag, subject, keep);
             return value.unwrap_or(default);
         }
-        let (_, value) = self.read(judgement, flag, subject, ValueRef::as_str);
+        let (_, value) = self.read(judgement, flag, subject, None, ValueRef::as_str);
         value.unwrap_or(default)
     }
 

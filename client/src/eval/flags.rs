@@ -22,6 +22,7 @@ use crate::cache::CacheStatus;
 use crate::error::Error;
 use crate::eval::evaluation::{Evaluation, Page, StalePolicy, Terms};
 use crate::eval::status::{Report, Status, StatusWatch};
+use crate::eval::subject_flags::SubjectFlags;
 use crate::eval::task::Task;
 use crate::exposures::collected::Collected;
 use crate::exposures::{Flushed, Recorder};
@@ -55,6 +56,7 @@ pub(crate) struct Shared {
     pub(crate) count_flusher: Option<CountFlusher>,
     /// Only a test client has this.
     pub(crate) collected: Option<std::sync::Mutex<Collected>>,
+    late_outcome_warning: Once,
     current: Current,
     for_pins: Arc<SharedWithPins>,
     /// The state as it was when its version or content last changed; none before the first snapshot.
@@ -72,39 +74,6 @@ struct SharedWithPins {
     policy: StalePolicy,
     exposures: Arc<Recorder>,
     current: ArcSwapOption<ClientSnapshot>,
-    ended: watch::Receiver<bool>,
-    late_outcome_warning: Once,
-}
-
-impl SharedWithPins {
-    fn track(
-        &self,
-        metric: &str,
-        subject: &Subject,
-        id: impl fmt::Display,
-        value: Option<f64>,
-        attributes: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
-    ) {
-        if *self.ended.borrow() {
-            self.late_outcome_warning.call_once(|| {
-                emit!(
-                    warn,
-                    metric = metric,
-                    "outcomes are dropped, because the client has stopped"
-                )
-            });
-        }
-        let attributes = attributes
-            .into_iter()
-            .map(|(name, text)| (name.into(), text.to_string()));
-        self.exposures.track_once(
-            metric,
-            subject,
-            &id.to_string(),
-            value,
-            attributes.collect(),
-        );
-    }
 }
 
 /// Owned by the background task. Tells the clients when it ends, even by a panic or with its runtime.
@@ -130,14 +99,11 @@ impl Shared {
         // The Python client recognizes the target.
         let warn = |warning: &str| emit!(warn, target: "pennon_client::evaluation", "{warning}");
         first.exposures.counts().warn_with(warn);
-        let ended = watch::Sender::new(false);
         let for_pins = SharedWithPins {
             clock: Arc::clone(&clock),
             policy,
             exposures: Arc::clone(&first.exposures),
             current: ArcSwapOption::empty(),
-            ended: ended.subscribe(),
-            late_outcome_warning: Once::new(),
         };
         Shared {
             clock,
@@ -146,11 +112,12 @@ impl Shared {
             exposures: Arc::clone(&first.exposures),
             count_flusher: None,
             collected: None,
+            late_outcome_warning: Once::new(),
             current: Current::default(),
             for_pins: Arc::new(for_pins),
             changed: watch::Sender::new(None),
             initial: first.clone(),
-            ended,
+            ended: watch::Sender::new(false),
             reports: watch::Sender::new(first),
         }
     }
@@ -438,6 +405,27 @@ impl Client {
         }
     }
 
+    /// Pins the current snapshot for one request, together with its subject.
+    ///
+    /// ```
+    /// use pennon_client::{Subject, testing::TestClient};
+    /// let (flags, user) = (TestClient::new().set("new-search", true), Subject::new("user-42"));
+    /// let request = flags.for_subject(&user);
+    /// assert!(request.is_enabled("new-search"));
+    /// request.track("searched", None);
+    /// assert_eq!(flags.outcomes()[0].subject_key, "user-42");
+    /// ```
+    #[inline]
+    pub fn for_subject<'a>(&'a self, subject: &'a Subject) -> SubjectFlags<'a> {
+        SubjectFlags::new(self, self.shared.current.guard(), subject)
+    }
+
+    /// The page of a pin that borrows this client.
+    #[inline(always)]
+    pub(crate) fn pinned_page<'a>(&'a self, held: Option<&'a ClientSnapshot>) -> Page<'a> {
+        Page::new(held, self.shared.terms()).pinned(&self.shared.for_pins.current)
+    }
+
     /// Counts the waiting events as dropped, after the background task has died. Returns the losses since the last flush.
     #[doc(hidden)]
     pub fn abandon(&self) -> u64 {
@@ -678,8 +666,22 @@ impl Client {
         value: impl Into<Option<f64>>,
         attributes: impl IntoIterator<Item = (impl Into<String>, impl ToString)>,
     ) {
-        let shared = &self.shared.for_pins;
-        shared.track(metric, subject, id, value.into(), attributes);
+        if *self.shared.ended.borrow() {
+            self.shared.late_outcome_warning.call_once(|| {
+                emit!(
+                    warn,
+                    metric = metric,
+                    "outcomes are dropped, because the client has stopped"
+                )
+            });
+        }
+        let attributes = attributes
+            .into_iter()
+            .map(|(name, text)| (name.into(), text.to_string()));
+        let id = id.to_string();
+        self.shared
+            .exposures
+            .track_once(metric, subject, &id, value.into(), attributes.collect());
     }
 
     /// Sends the exposures and outcomes recorded so far, waits until nodes have accepted or rejected each, and

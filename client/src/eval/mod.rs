@@ -2,6 +2,7 @@
 
 pub(crate) mod flags;
 pub(crate) mod status;
+pub(crate) mod subject_flags;
 pub(crate) mod task;
 
 pub(crate) use pennon_client_core::evaluation;

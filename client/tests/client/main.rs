@@ -13,16 +13,21 @@ mod cache;
 mod common;
 mod exposures;
 mod hedging;
+mod manual;
 mod no_allocation;
 #[cfg(feature = "openfeature")]
 mod openfeature;
+mod outcome_ids;
 mod pins;
 mod polling;
 mod proxy;
 mod receipts;
+mod service_versions;
+mod snapshot_files;
 mod startup;
 mod stopped;
 mod stream;
+mod subject_flags;
 mod tcp;
 mod testing;
 #[cfg(feature = "tls")]

@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use crate::common::net::{HandClock, Net, hello};
-use crate::common::states::snapshot_message;
-use pennon_client::testing::TestClient;
+use crate::common::states::{environment, snapshot_message, state, version};
 use pennon_client::{Client, StalePolicy, Subject};
-use pennon_evaluator::wire::Intent;
+use pennon_evaluator::ConfigSnapshot;
+use pennon_evaluator::wire::{Intent, StreamMessage};
 
 fn read_everything(client: &Client, subject: &Subject) -> usize {
     let mut seen = 0;
@@ -26,15 +26,33 @@ fn read_everything(client: &Client, subject: &Subject) -> usize {
         seen += evaluation.value().map_or(0, |value| value.as_json().len());
         seen += evaluation.reason().as_str().len();
         seen += usize::from(evaluation.age().is_some());
+        seen += usize::from(client.for_subject(subject).bool(flag, true));
         let page = client.pin();
         seen += page.evaluate(flag, subject).variant().map_or(0, str::len);
     }
     seen + usize::from(client.version().is_some())
 }
 
-#[test]
-fn an_exposure_allocates_the_first_time_only() {
-    let flags = TestClient::new().set("dark", true).track("dark");
+/// A client whose flags are all on. A test client would allocate, because it lists its reads.
+pub(crate) async fn connect(flags: &[&str], track: bool) -> Client {
+    let config = format!(
+        r#"{{"type":"boolean","variants":{{"on":true}},"off_variant":"on","track":{track}}}"#
+    );
+    let policy = r#"{"enabled":true,"default":{"variant":"on"}}"#;
+    let states = flags.iter().map(|flag| state(flag, &config, policy, 1));
+    let snapshot = ConfigSnapshot::new(environment(), version(1), states.collect()).unwrap();
+    let (net, mut requests) = Net::new();
+    let client = net.client().start().unwrap();
+    let stream = requests.recv().await.unwrap().stream();
+    stream.send(&hello("A", Intent::Full, 1));
+    stream.send(&StreamMessage::snapshot(&snapshot));
+    client.ready(crate::DEADLINE).await.unwrap();
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_exposure_allocates_the_first_time_only() {
+    let flags = connect(&["dark"], true).await;
     let subject = Subject::new("user-42");
     let count = || {
         let counted = allocation_counter::measure(|| {
@@ -43,7 +61,7 @@ fn an_exposure_allocates_the_first_time_only() {
         counted.count_total
     };
     assert!(count() > 0);
-    assert_eq!((count(), flags.exposures().len()), (0, 1));
+    assert_eq!((count(), flags.status().exposures.recorded), (0, 1));
     // Nor does one that finds no room.
     let full = (0..33_000).map(|n| Subject::new(format!("{n:1000}")));
     full.for_each(|other| assert!(flags.is_enabled("dark", &other)));
@@ -93,11 +111,9 @@ async fn an_evaluation_allocates_nothing() {
     assert!(string.count_total > 0);
 }
 
-#[test]
-fn the_first_read_of_a_known_flag_allocates_nothing() {
-    let flags = TestClient::new()
-        .set("first", true)
-        .set("a-flag-with-a-key-that-is-long", true);
+#[tokio::test(start_paused = true)]
+async fn the_first_read_of_a_known_flag_allocates_nothing() {
+    let flags = connect(&["first", "a-flag-with-a-key-that-is-long"], false).await;
     let subject = Subject::new("user-42");
     assert!(flags.is_enabled("first", &subject));
     let counted = allocation_counter::measure(|| {

@@ -12,7 +12,7 @@ use open_feature::{
 use pennon_client::openfeature::Provider;
 use pennon_client::testing::TestClient;
 use pennon_client::{CONNECT_DEADLINE_DEFAULT, Client, FlagKey, StalePolicy};
-use pennon_evaluator::wire::{Intent, StreamMessage};
+use pennon_evaluator::wire::{Ages, Intent, SharedFrame, StreamMessage, Visibility};
 use pennon_evaluator::{
     ConfigSnapshot, EncodedState, Extended, FlagConfig, Limits, References, SegmentKey,
     TargetingPolicy,
@@ -394,4 +394,52 @@ fn the_provider_tracks_for_the_targeting_key() {
         (outcome.subject_key.as_str(), outcome.value),
         ("u", Some(9.5))
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_metadata_of_a_flag_is_passed_with_its_types() {
+    let (net, mut requests) = Net::new();
+    let client = net.client().start().unwrap();
+    let stream = requests.recv().await.unwrap().stream();
+    stream.send(&hello("A", Intent::Full, 4));
+    let own = json!({"ticket": "SEARCH-42", "tier": 1, "share": 0.5, "risky": true});
+    let mut visibility = Visibility::default();
+    visibility.metadata = serde_json::from_value(json!({"search": own})).unwrap();
+    let frame = SharedFrame::visibility(&visibility).unwrap();
+    let ages = Ages::new(Duration::ZERO, Duration::ZERO);
+    stream.bytes([&frame.header(ages)[..], frame.body()].concat());
+    let states = vec![flag("search", &json!({})), flag("other", &json!({}))];
+    let snapshot = ConfigSnapshot::new(environment(), version(4), states).unwrap();
+    stream.send(&StreamMessage::snapshot(&snapshot));
+    client.ready(LONG).await.unwrap();
+    let sdk = sdk(&client).await;
+
+    let common = FlagMetadata::default()
+        .with_value("config_version", 4)
+        .with_value("version", "4")
+        .with_value("flagSetId", "production");
+    let other = sdk.get_bool_details("other", None, None).await.unwrap();
+    assert_eq!(other.flag_metadata, common);
+    let expected = common
+        .with_value("ticket", "SEARCH-42")
+        .with_value("tier", 1)
+        .with_value("share", 0.5)
+        .with_value("risky", true);
+    let search = sdk.get_bool_details("search", None, None).await.unwrap();
+    assert_eq!(search.flag_metadata, expected);
+}
+
+#[test]
+fn the_detail_pennon_id_is_the_id_and_no_attribute() {
+    let flags = TestClient::new();
+    let provider = Provider::new(flags.client());
+    provider.track_with(
+        "purchase",
+        &user(),
+        None,
+        [("pennonId", 1001), ("size", 42)],
+    );
+    let outcome = &flags.outcomes()[0];
+    assert_eq!(outcome.id.as_deref(), Some("1001"));
+    assert_eq!(json!(outcome.attributes), json!({"size": "42"}));
 }

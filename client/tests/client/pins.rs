@@ -9,7 +9,7 @@ use pennon_evaluator::{ConfigSnapshot, Version};
 use serde_json::{Value, json};
 
 use crate::common::net::{Net, Stream, heartbeat, hello};
-use crate::common::states::environment;
+use crate::common::states::{environment, state, version};
 use crate::common::warnings::take_warnings;
 
 /// The node's staleness bound is ten seconds.
@@ -188,4 +188,26 @@ async fn a_fresh_pin_of_an_earlier_version_allocates_nothing() {
     assert!(scene.pinned.is_enabled("grandchild", &ada));
     let read = || assert!(scene.pinned.is_enabled("grandchild", &ada));
     assert_eq!(allocation_counter::measure(read).count_total, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_flags_of_a_subject_follow_kill_switches_only_once_they_are_stale() {
+    let scene = Scene::start(StalePolicy::ServeLastGood).await;
+    let ada = Subject::new("ada");
+    let request = scene.client.for_subject(&ada);
+    assert!(request.is_enabled("steady"));
+
+    let flag = r#"{"type":"boolean","variants":{"off":false},"off_variant":"off"}"#;
+    let policy = r#"{"enabled":false,"default":{"variant":"off"}}"#;
+    let next = scene.client.version().unwrap().get() + 1;
+    let states = vec![state("steady", flag, policy, next)];
+    let disabled = ConfigSnapshot::new(environment(), version(next), states).unwrap();
+    scene.stream.send(&StreamMessage::snapshot(&disabled));
+    let arrived = scene.client.wait_for(version(next), crate::DEADLINE).await;
+    arrived.unwrap();
+    assert!(request.is_enabled("steady"));
+
+    scene.outlive_the_bound().await;
+    assert!(!request.bool("steady", true));
+    assert_eq!(pin_warnings(), 1);
 }

@@ -265,14 +265,15 @@ fn dropping_a_clone_stops_nothing() {
     assert_eq!(warnings, [""; 0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_limit_on_warnings_about_flags_does_not_hide_it() {
-    let flags = TestClient::new().set("dark", true).set_stale(true);
+    let flags = crate::no_allocation::connect(&["dark"], false).await;
     let ada = Subject::new("ada");
     for n in 0..300 {
         flags.is_enabled(&format!("typo-{n}"), &ada);
     }
     flags.close().await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
     take_warnings();
     flags.is_enabled("dark", &ada);
     assert_eq!(take_warnings().len(), 1);

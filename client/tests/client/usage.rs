@@ -73,13 +73,16 @@ fn body(request: &Request) -> Value {
     serde_json::from_slice(&request.body).unwrap()
 }
 
-/// Counts by flag, result and name.
+/// Counts by flag, result and name, and optionally by the default in the code.
 type Totals = BTreeMap<String, u64>;
 
-fn add(totals: &mut Totals, counts: &Value) {
+fn add(totals: &mut Totals, counts: &Value, has_defaults: bool) {
     for entry in counts.as_array().unwrap() {
         let text = |field: &str| entry[field].as_str().unwrap_or("-");
-        let key = format!("{} {} {}", text("flag"), text("result"), text("name"));
+        let mut key = format!("{} {} {}", text("flag"), text("result"), text("name"));
+        if has_defaults {
+            key += &format!(" {}", entry["default"]);
+        }
         *totals.entry(key).or_default() += entry["count"].as_u64().unwrap();
     }
 }
@@ -87,6 +90,7 @@ fn add(totals: &mut Totals, counts: &Value) {
 #[derive(Default)]
 struct Received {
     counts: Totals,
+    by_default: Totals,
     lost: u64,
     exposures: Vec<Value>,
     goodbyes: usize,
@@ -100,10 +104,9 @@ async fn close(client: Client, requests: &mut Requests) -> Received {
         let body = body(&request);
         if request.path.ends_with("/usage") {
             assert_eq!(received.goodbyes, 0, "a report follows the goodbye");
-            add(
-                &mut received.counts,
-                body.get("counts").unwrap_or(&json!([])),
-            );
+            let counts = body.get("counts").cloned().unwrap_or(json!([]));
+            add(&mut received.counts, &counts, false);
+            add(&mut received.by_default, &counts, true);
             received.lost += body["lost"].as_u64().unwrap_or(0);
             received.goodbyes += usize::from(body["closing"] == true);
             request.json(204, &[], "");
@@ -132,7 +135,8 @@ fn perform(client: &Client, read: &Value) {
     .unwrap();
     for _ in 0..read["times"].as_u64().unwrap() {
         match read["getter"].as_str().unwrap() {
-            "boolean" => _ = client.is_enabled(flag, &subject),
+            "enabled" => _ = client.is_enabled(flag, &subject),
+            "boolean" => _ = client.bool(flag, &subject, read["default"] == true),
             "string" => _ = client.string(flag, &subject, ""),
             "integer" => _ = client.integer(flag, &subject, 0),
             "number" => _ = client.number(flag, &subject, 0.0),
@@ -161,11 +165,66 @@ async fn reads_count_record_and_log_as_the_kit_says() {
 
         let received = close(client, &mut requests).await;
         let mut expected = Totals::new();
-        add(&mut expected, &case["counts"]);
+        add(&mut expected, &case["counts"], false);
         assert_eq!(received.counts, expected, "{why}");
         assert_eq!(json!(received.exposures), case["exposures"], "{why}");
         assert_eq!((received.lost, received.goodbyes), (0, 1), "{why}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn boolean_reads_count_their_default_as_the_kit_says() {
+    for case in kit()["defaults"].as_array().unwrap() {
+        let (net, mut requests) = Net::new();
+        let client = connect(net.client(), &mut requests, "2").await;
+        take_warnings();
+        for read in case["reads"].as_array().unwrap() {
+            perform(&client, read);
+        }
+        let warnings = take_warnings();
+        let logged = Vec::from_iter(warnings.iter().map(|text| text.split('"').nth(1)));
+        assert_eq!(json!(logged), case["logged"], "{}", case["why"]);
+
+        let mut expected = Totals::new();
+        add(&mut expected, &case["counts"], true);
+        let received = close(client, &mut requests).await;
+        assert_eq!(received.by_default, expected, "{}", case["why"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_without_a_snapshot_and_of_stale_pins_count_their_default() {
+    let (net, mut requests) = Net::new();
+    let client = net.client().start().unwrap();
+    let ada = Subject::new("ada");
+    let early = client.pin();
+    client.bool("switch", &ada, true);
+    let request = requests.recv().await.unwrap();
+    let _stream = grant(request, "2", 1_000, &kit_snapshot());
+    client.ready(LONG).await.unwrap();
+    // The pin is stale, so it takes this flag from the client's snapshot.
+    assert!(!early.bool("disabled", &ada, true));
+
+    let expected = Totals::from([
+        ("switch default - true".to_owned(), 1),
+        ("disabled variant off true".to_owned(), 1),
+    ]);
+    assert_eq!(close(client, &mut requests).await.by_default, expected);
+}
+
+/// The Rust SDK does not tell a provider the caller's default.
+#[cfg(feature = "openfeature")]
+#[tokio::test(start_paused = true)]
+async fn the_provider_counts_no_default() {
+    use open_feature::provider::FeatureProvider;
+    let (net, mut requests) = Net::new();
+    let client = connect(net.client(), &mut requests, "2").await;
+    let provider = pennon_client::openfeature::Provider::new(client.clone());
+    let ada = open_feature::EvaluationContext::default().with_targeting_key("ada");
+    provider.resolve_bool_value("switch", &ada).await.unwrap();
+    drop(provider);
+    let expected = Totals::from([("switch variant on null".to_owned(), 1)]);
+    assert_eq!(close(client, &mut requests).await.by_default, expected);
 }
 
 #[cfg(feature = "openfeature")]
@@ -295,7 +354,7 @@ async fn a_report_is_repeated_only_if_the_node_counted_nothing() {
         let next = body(&requests.recv().await.unwrap());
         let count = u64::from(is_repeated);
         let expected = json!([
-            {"flag": "by-email", "result": "variant", "name": "off", "count": count},
+            {"flag": "by-email", "result": "variant", "name": "off", "default": false, "count": count},
             {"flag": "by-email", "result": "missing_attribute", "name": "email", "count": count},
         ]);
         assert_eq!(next["counts"], expected, "{why}");
@@ -359,6 +418,7 @@ async fn turning_stale_and_recovering_are_logged_once() {
 async fn streams_and_reports_name_the_language_service_and_host() {
     let (net, mut requests) = Net::new();
     let builder = net.client().service("caisse é").host("h".repeat(200));
+    let builder = builder.service_version("2.4.1+7");
     let client = builder.start().unwrap();
     let check = |request: &Request| {
         let header = |name: &str| request.headers[name].to_str().unwrap();
@@ -368,6 +428,7 @@ async fn streams_and_reports_name_the_language_service_and_host() {
             concat!("pennon-rust/", env!("CARGO_PKG_VERSION"))
         );
         assert_eq!(header("pennon-service"), "caisse%20%C3%A9");
+        assert_eq!(header("pennon-service-version"), "2.4.1%2B7");
         assert_eq!(header("pennon-host"), "h".repeat(128));
         header("pennon-client-instance").to_owned()
     };

@@ -354,3 +354,53 @@ fn only_the_attributes_that_a_node_names_are_sent() {
         assert_eq!(body["events"][0]["attributes"], expected);
     }
 }
+
+fn add_outcome(uploads: &mut Uploads, metric: &str, id: &str) {
+    let outcome = OutcomeEvent {
+        metric: metric.into(),
+        subject_key: "s".into(),
+        value: None,
+        attributes: BTreeMap::new(),
+        id: Some(id.into()),
+    };
+    uploads.add(&(Event::Outcome(outcome), None), ms(0));
+}
+
+#[test]
+fn events_that_share_an_id_each_get_their_own_result() {
+    let mut uploads = uploads(1);
+    add_outcome(&mut uploads, "unknown", "order-1");
+    add_outcome(&mut uploads, "purchase", "order-1");
+    let upload = uploads.next(GATHER_TIME).unwrap();
+    let results = [Fate::Rejected, Fate::Accepted].map(|outcome| Outcome {
+        id: "order-1".into(),
+        outcome,
+        code: None,
+        detail: None,
+    });
+    uploads.landed(upload.id, Answer::Outcomes(results.into()), GATHER_TIME);
+    let settled = uploads.settled();
+    assert_eq!((settled.sent, settled.rejected), (1, 1));
+}
+
+#[test]
+fn copies_of_one_memory_image_generate_different_ids() {
+    let first_ids = [1, 2].map(|random| {
+        let mut restored = uploads(1);
+        restored.renew_prefix(random);
+        add(&mut restored, 1, ms(0));
+        ids(&restored.next(GATHER_TIME).unwrap())
+    });
+    assert_ne!(first_ids[0], first_ids[1]);
+}
+
+#[test]
+fn a_retry_keeps_its_ids_after_the_prefix_is_renewed() {
+    let mut uploads = uploads(1);
+    let mut now = ms(0);
+    add(&mut uploads, 2, now);
+    let first = send(&mut uploads, &mut now);
+    uploads.landed(first.id, LATER, now);
+    uploads.renew_prefix(1);
+    assert_eq!(ids(&send(&mut uploads, &mut now)), ids(&first));
+}
