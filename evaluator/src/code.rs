@@ -151,6 +151,7 @@ codes! {
     // Warnings of experiment results.
     CountsZeros = "counts-zeros",
     AwaitingOutcomes = "awaiting-outcomes",
+    BulkReaders = "bulk-readers",
     LateOutcomes = "late-outcomes",
     SliceMismatch = "slice-mismatch",
     StalledOutcomes = "stalled-outcomes",

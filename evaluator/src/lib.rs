@@ -137,6 +137,7 @@ pub use model::retention::Retention;
 pub use model::text::{EncodingError, decode_text};
 pub use model::token::{SecretHash, Token, TokenId, TokenIdError, TokenKind, TokenRole};
 pub use operators::bucket::bucket;
+pub use operators::lenient::compare_versions;
 pub use operators::ranges;
 pub use operators::scheme::Scheme;
 pub use protocol::freshness::{AgeBound, Freshness, age_max, judge};

@@ -199,4 +199,6 @@ test('the code snippet names the node, the environment and the flag in every lan
       await expect(code).toContainText(text);
     if (language === 'Java') await ui.inspect('snippet');
   }
+  // The suite of the SDKs gives this URL to a stock OFREP provider.
+  await ui.sees(`${new URL(page.url()).origin}/v1/environments/staging/`);
 });

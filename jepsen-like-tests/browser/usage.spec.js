@@ -12,7 +12,7 @@ const test = base.extend({
   async cluster({ cluster }, use) {
     await expect
       .poll(async () => (await cluster.call('cluster')).feature_level)
-      .toBeGreaterThanOrEqual(12);
+      .toBeGreaterThanOrEqual(16);
     await cluster.furnish();
     await use(cluster);
   },
@@ -77,6 +77,41 @@ test("a flag's usage shows variants, services, changes and gaps", async ({ page,
     await expect(page.getByRole('slider')).toHaveAttribute('aria-valuemax', String(buckets - 1));
     await expect(page.getByRole('slider')).toHaveAttribute('aria-valuetext', /true: 300/);
   }
+});
+
+test('usage shows the default in the code', async ({ page, ui, cluster }) => {
+  await report(cluster, 'shop', [{ ...read('variant', 'off', 600), default: true }]);
+  await report(cluster, 'cron', [read('variant', 'off', 1)]);
+  await ui.open('flags/checkout');
+  await expect(rowOf(page, 'shop').getByRole('cell').nth(1)).toHaveText('true');
+  await expect(rowOf(page, 'cron').getByRole('cell').nth(1)).toHaveText('Unknown');
+  await ui.inspect('usage-defaults');
+});
+
+test('a flag is turned on once its code is deployed', async ({ page, ui, cluster }) => {
+  const headers = { ...headersOf('shop'), 'pennon-service-version': '2.3.9' };
+  const old = await stream(cluster, 'shop-1', headers);
+  await cluster.write(put('flag', 'one-page', BOOLEAN));
+  await ui.open('flags/one-page');
+  await page.getByRole('switch', { name: 'one-page in staging' }).click();
+  const once = page.getByLabel('Apply once deployed');
+  await once.fill('shop');
+  await ui.sees('must be one service, >= and a version');
+  await once.fill('shop >= 2.4');
+  await ui.sees('still older: shop-1 (2.3.9)');
+  await ui.inspect('once-review');
+  await ui.click('Schedule change');
+  await ui.sees('It is due once shop >= 2.4 is deployed.');
+  await ui.sees('Waiting for shop >= 2.4');
+  await expect(page.getByRole('switch', { name: 'one-page in staging' })).not.toBeChecked();
+  await ui.inspect('once-flag');
+  await page.getByRole('link', { name: 'View the pending change' }).click();
+  await ui.sees('for shop >= 2.4');
+  await ui.sees('shop has 1 on 2.3.9');
+  await ui.inspect('once-pending');
+  await ui.open('clients');
+  await expect(rowOf(page, 'shop-1')).toContainText('Version 2.3.9');
+  await old.body.cancel();
 });
 
 test('the chart puts a change and its counts in the same bucket', async ({ page, ui }) => {

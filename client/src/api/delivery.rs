@@ -95,6 +95,8 @@ api_types! {
         polled?: u64,
         /// How many relays have the version.
         relays?: u64,
+        /// Up to 100 services that had a node evaluate within ten minutes. They send no receipts, and get the version with their next request.
+        remote_services?: Vec<String>,
     }
 
     /// The result of waiting for `ack`.

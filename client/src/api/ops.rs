@@ -65,7 +65,7 @@ operations! {
 
     /// Enables a flag.
     EnableFlag "enableFlag": Write Post "/v1/environments/{environment}/flags/{flag}:enable"
-        new(environment: &str, flag: &str) -> Written;
+        new(environment: &str, flag: &str) -> Written { once: &'a str };
     /// Ends the kill switch that has turned a flag off for some subjects.
     EnableFlagFor "enableFlagFor": Write Post "/v1/environments/{environment}/flags/{flag}:enable-for"
         new(environment: &str, flag: &str; subjects: SubjectConditions) -> ChangesWritten;
@@ -204,7 +204,7 @@ operations! {
 
     /// Enables a flag and rolls out a variant in steps. The body has the schema `Ramp`.
     StartRollout "startRollout": Write Post "/v1/environments/{environment}/flags/{flag}:rollout"
-        new(environment: &str, flag: &str; ramp: Value as "Ramp") -> PendingWritten;
+        new(environment: &str, flag: &str; ramp: Value as "Ramp") -> PendingWritten { once: &'a str };
     /// Takes the next step of a flag's rollout now, whatever its guards say.
     AdvanceRollout "advanceRollout": Write Post "/v1/environments/{environment}/flags/{flag}:advance"
         new(environment: &str, flag: &str) -> PendingWritten;

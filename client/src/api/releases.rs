@@ -68,6 +68,8 @@ api_types! {
     struct GuardStatuses {
         /// Metrics, queries, then the canary. Empty unless it is an open rollout.
         items: Vec<GuardStatus>,
+        /// If the change waits for a deployment: the versions of the service's clients, and what holds it.
+        deployment?: String,
     }
 
     /// What one guard sees.

@@ -25,8 +25,18 @@ api_types! {
         result: String,
         /// The variant or the attribute.
         name?: String,
+        /// The caller's default, if it read a boolean.
+        default?: bool,
         /// The number of reads.
         count: u64,
+    }
+
+    /// The default in the code of one service.
+    struct ServiceDefault {
+        /// The service.
+        service: String,
+        /// Both, if its reads differ.
+        values: Vec<bool>,
     }
 
     /// The evaluations of one flag in one environment.
@@ -43,6 +53,8 @@ api_types! {
         series: Vec<ResultSeries>,
         /// The services that read it in the period, or read all flags.
         readers: Vec<ServiceReads>,
+        /// The defaults of the services that read it as a boolean, and report them.
+        defaults?: Vec<ServiceDefault>,
         /// The changes of the flag and its policy in the period, oldest first; at most 100 of each.
         changes: Vec<super::LastChange>,
         /// Why the counts may be too low.
@@ -87,6 +99,8 @@ api_types! {
         is_hidden?: bool,
         /// The most similar key, if there is no such flag.
         nearest?: String,
+        /// With a missing attribute: how many other flags the service evaluates without it. `reads` includes those.
+        other_flags?: usize,
         /// Who made it, and how often.
         reads: ServiceReads,
     }
@@ -95,7 +109,7 @@ api_types! {
     struct UsageList {
         /// Ordered by key.
         items: Vec<FlagUsage>,
-        /// The 100 most frequent mistakes of the last hour.
+        /// Up to 100 mistakes of the last hour: unknown keys and wrong types, then missing attributes, each the most frequent first.
         #[serde(default)]
         mistakes: Vec<Mistake>,
         /// The number of mistakes.
@@ -267,6 +281,8 @@ api_types! {
         last_seen_at?: String,
         /// The service that it belongs to.
         service?: String,
+        /// The version of its program.
+        service_version?: String,
         /// Its host, while it is in contact.
         host?: String,
         /// The language of its library.

@@ -43,6 +43,11 @@ pub(crate) fn time(text: &str) -> Option<Instant> {
     Instant::parse(&full)
 }
 
+/// Compares two versions as a lenient condition does. `None` if either is no version.
+pub fn compare_versions(left: &str, right: &str) -> Option<Ordering> {
+    Some(LenientVersion::parse(left)?.compare(&LenientVersion::parse(right)?))
+}
+
 /// A version with up to six numbers, which may have leading zeros.
 pub(crate) struct LenientVersion<'a> {
     numbers: [u64; 6],

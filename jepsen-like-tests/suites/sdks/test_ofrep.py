@@ -57,6 +57,31 @@ def test_an_example_sees_a_kill_switch(nodes, tmp_path, language, build, command
     assert output() == f"true {reason}\n"
 
 
+JAVASCRIPT = """
+import { OFREPProvider } from '@openfeature/ofrep-provider';
+import { OpenFeature } from '@openfeature/server-sdk';
+const { BASE_URL: baseUrl, PENNON_TOKEN: token } = process.env;
+const headers = [['Authorization', `Bearer ${token}`]];
+await OpenFeature.setProviderAndWait(new OFREPProvider({ baseUrl, headers }));
+const context = { targetingKey: 'ada', country: 'DE' };
+const found = await OpenFeature.getClient().getBooleanDetails('checkout.new-ui', false, context);
+console.log(found.value, found.reason);
+"""
+
+
+@pytest.mark.core
+@pytest.mark.parametrize("path", ["/v1/environments/production/", "/", ""])
+def test_the_stock_javascript_provider_takes_the_url_of_the_console(cluster, path):
+    """The first path is the console's. Providers for .NET and Ruby drop it."""
+    cluster.flag(FLAG, when("country", "in", "DE"))
+    variables = os.environ | {
+        "BASE_URL": cluster.urls[0] + path,
+        "PENNON_TOKEN": cluster.token("server"),
+    }
+    command = ["node", "--input-type=module", "--eval", JAVASCRIPT]
+    assert run(*command, cwd=WORK, env=variables).stdout == "true TARGETING_MATCH\n"
+
+
 def test_500_java_threads_get_the_off_value_over_tls(tmp_path):
     folder = shutil.copytree(ROOT / "docs/examples/java", tmp_path / "java")
     run("mvn", "-q", "-B", "dependency:copy-dependencies", cwd=folder)

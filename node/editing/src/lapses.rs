@@ -31,6 +31,9 @@ pub(crate) fn remedy(view: &Machine, key: &str, change: &PendingChange, now_ms: 
     if let Some(Ok(at)) = at_ms.map(|ms| jiff::Timestamp::from_second((ms / 1_000) as i64)) {
         options += &format!(" --at {at}");
     }
+    if let Some(deployment) = &change.once {
+        options += &format!(" --once {}", argument(&deployment.to_string()));
+    }
     if change.needs_approval {
         options += " --request-approval";
     }

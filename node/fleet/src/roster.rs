@@ -12,6 +12,8 @@ use pennon_raft_store::machine::Machine;
 
 use self::census::Situation;
 pub use self::census::{Census, Client, ClientState};
+use self::deployment::Awaited;
+pub use self::deployment::{Progress, STEADY_TIME, Steadiness};
 use self::exchange::CopyPosition;
 pub use self::forget::{Dismissal, ForgetTarget};
 pub use self::receipt::Absences;
@@ -22,6 +24,7 @@ use crate::context::NodeContext;
 pub use crate::protocol::sessions::{Credential, Presence, Profile};
 
 mod census;
+mod deployment;
 mod exchange;
 mod excuses;
 mod forget;
@@ -176,6 +179,7 @@ impl Roster {
             retention_ms: self.retention_ms,
             bounds_ms: bounds.collect(),
             running,
+            awaited: &Awaited::of(&view),
             is_accepted: &|credential| is_accepted(credential, &view, now_ms),
         };
         let voters = members.iter().filter(|member| member.vote.counts());

@@ -34,6 +34,8 @@ pub enum ReadResult {
     Bulk,
     /// Reads that a client or this node could not count.
     Lost,
+    /// Counted beside a boolean read. The name is the default that the caller passed. Needs feature level 16.
+    CallerDefault,
 }
 
 impl ReadResult {
@@ -57,6 +59,7 @@ impl ReadResult {
             Self::WrongAttributeType => "wrong_attribute_type",
             Self::Bulk => "bulk",
             Self::Lost => "lost",
+            Self::CallerDefault => "caller_default",
         }
     }
 
@@ -65,6 +68,10 @@ impl ReadResult {
     }
 
     /// Whether it is counted beside the result of a read, not as one.
+    pub fn is_beside_read(self) -> bool {
+        self.is_about_attribute() || self == Self::CallerDefault
+    }
+
     pub fn is_about_attribute(self) -> bool {
         matches!(self, Self::MissingAttribute | Self::WrongAttributeType)
     }
@@ -329,7 +336,7 @@ impl Counter {
             );
             let mut position = known.or_else(|| self.position(service, series, &flag_exists));
             self.has_hit_limit |= position.is_none();
-            if position.is_none() && !series.result.is_about_attribute() {
+            if position.is_none() && !series.result.is_beside_read() {
                 position = self.position(service, Series::without_flag(ReadResult::Lost), |_| true);
             }
             counts.extend(position.map(|position| (position, count)));

@@ -274,6 +274,7 @@ fn counts_and_rosters_are_frozen() {
             service: Some("shop".into()),
             host: None,
             reports_counts: true,
+            service_version: None,
         },
     };
     let (node, alive_ms) = ("n1".into(), 6);

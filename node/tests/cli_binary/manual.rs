@@ -401,7 +401,7 @@ fn editing() {
 }
 
 /// How each job begins, a command that shows its outcome, and what that prints. Without a command, the job prints it.
-const OUTCOMES: [(&str, &str, &[&str]); 29] = [
+const OUTCOMES: [(&str, &str, &[&str]); 30] = [
     (
         "Create environments",
         "env list",
@@ -498,6 +498,7 @@ const OUTCOMES: [(&str, &str, &[&str]); 29] = [
         "",
         &["running at 25%", "cancelled", "10% true / 90% false"],
     ),
+    ("Enable [once", "", &["waiting for shop >= 2.4"]),
     (
         "[Schedule]",
         "pending list",

@@ -330,7 +330,7 @@ async fn a_browser_sees_values_and_nobody_learns_of_flags_elsewhere() {
     refused.problem(403, "forbidden");
     // The same where a header names the environment.
     let path = "/ofrep/v1/evaluate/flags/a";
-    for (environment, status) in [(Some("prod"), 200), (Some("staging"), 403), (None, 403)] {
+    for (environment, status) in [(Some("prod"), 200), (Some("staging"), 403), (None, 200)] {
         let headers = environment.map(|name| ("pennon-environment", name));
         let headers: Vec<_> = headers.into_iter().collect();
         let told = browser.send("POST", path, &headers, Some(json!({}))).await;

@@ -13,6 +13,7 @@ mod away;
 mod canaries;
 mod clocks;
 mod counts;
+mod deployments;
 mod distant;
 mod early_results;
 mod ended;

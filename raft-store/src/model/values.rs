@@ -4,6 +4,7 @@ mod alert;
 mod applied_file;
 mod autopilot;
 mod canary;
+mod deployment;
 mod erasure;
 mod event_filter;
 mod experiment;
@@ -28,10 +29,10 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
 pub use self::{
-    alert::*, applied_file::*, autopilot::*, canary::*, erasure::*, event_filter::*, experiment::*,
-    guard::*, kill_switch::*, metric::*, overlay::*, partial_kill_switch::*, pause::*, pending::*,
-    pending_write::*, predecessor::*, query_range::unreadable_range, ramp::*, retention::*,
-    sums::*, watermark::*, webhook::*,
+    alert::*, applied_file::*, autopilot::*, canary::*, deployment::*, erasure::*, event_filter::*,
+    experiment::*, guard::*, kill_switch::*, metric::*, overlay::*, partial_kill_switch::*,
+    pause::*, pending::*, pending_write::*, predecessor::*, query_range::unreadable_range, ramp::*,
+    retention::*, sums::*, watermark::*, webhook::*,
 };
 
 /// The value of an object kind.

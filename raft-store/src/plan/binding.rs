@@ -71,6 +71,7 @@ impl<'a> Binding<'a> {
             scheduled_split: change.scheduled_split.clone(),
             shortcut: change.shortcut.clone(),
             at_ms: change.at_ms,
+            once: change.once.clone(),
             step: change.step,
             timeline: change.timeline.iter().take(1).cloned().collect(),
             ..PendingChange::default()

@@ -253,7 +253,8 @@ impl<'a> Forecast<'a> {
             };
             let before = current.clone();
             let will_run = match change.state {
-                PendingState::Active => true,
+                // Nothing can build on a change whose time is unknown.
+                PendingState::Active => change.once.is_none(),
                 PendingState::AwaitingApproval => {
                     expecting != Expecting::Approved && change.at_ms.is_some()
                 }

@@ -27,8 +27,8 @@ use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
 use crate::model::request::{Operation, Request, RequestedWrite};
 use crate::model::values::{
-    Approver, Author, PendingAction, PendingChange, PendingEffect, PendingEvent, PendingOp,
-    PendingState, StoredValue,
+    Approver, Author, Deployment, PendingAction, PendingChange, PendingEffect, PendingEvent,
+    PendingOp, PendingState, StoredValue,
 };
 
 const TIMELINE_LEN_MAX: usize = 100;
@@ -233,6 +233,10 @@ impl Transition<'_> {
         } else {
             PendingState::Active
         };
+        // What the leader found before a pause or an approval may no longer hold.
+        if let (Some(deployment), 0) = (&mut change.once, change.step) {
+            deployment.is_complete = false;
+        }
         change.due_ms = match change.started_rollout() {
             Some(_) => now_ms + change.step_ms(),
             None => now_ms.max(change.at_ms.unwrap_or(0)),
@@ -330,6 +334,10 @@ impl Transition<'_> {
             {
                 return Err(self.blocked("waits for its canary".into()));
             }
+            (PendingAction::Apply(_), Active) if self.change.awaits_deployment() => {
+                return Err(self.blocked("waits for its deployment".into()));
+            }
+            (PendingAction::Deployed(is_complete), Active) => self.note_deployment(is_complete)?,
             (PendingAction::Apply(_), Active)
                 if self.draft.machine.awaits_upgrade(&self.change) =>
             {
@@ -401,6 +409,28 @@ impl Transition<'_> {
         self.save()
     }
 
+    fn note_deployment(&mut self, is_complete: bool) -> Result<(), Refused> {
+        let Some(deployment) = self.change.required_deployment().cloned() else {
+            return Err(self.blocked("waits for no deployment".into()));
+        };
+        let Deployment {
+            service, version, ..
+        } = &deployment;
+        if is_complete {
+            let detail = format!("every client of {service} runs {version} or later");
+            self.record("deployed", detail);
+        } else {
+            self.record("changed", format!("it waits for {deployment} again"));
+        }
+        self.change.once = Some(Deployment {
+            is_complete,
+            ..deployment
+        });
+        self.change.due_ms = self.draft.time_ms;
+        self.change.held = None;
+        Ok(())
+    }
+
     fn hold(&mut self, why: String) {
         // The limit of a hold counts from this event, and so leaves out the wait for an import or an upgrade.
         let change = &self.change;
@@ -445,7 +475,8 @@ impl Transition<'_> {
             }
         }
         let due_ms = self.change.at_ms.unwrap_or(self.change.due_ms);
-        if self.change.is_missed(due_ms, self.draft.time_ms) {
+        // A change that waits for a deployment has no time to miss.
+        if self.change.once.is_none() && self.change.is_missed(due_ms, self.draft.time_ms) {
             self.forget_approval();
         }
         self.change.was_disabled = false;

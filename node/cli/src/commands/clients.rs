@@ -188,6 +188,10 @@ fn client_row(client: &ClientStatus) -> Vec<Cell> {
         (_, Some(language), Some(version)) => format!("{language} {version}"),
         _ => "-".to_owned(),
     };
+    let service = match (&client.service, &client.service_version) {
+        (Some(name), Some(version)) => Some(format!("{name} {version}")),
+        (name, version) => name.clone().or(version.clone()),
+    };
     let paint = if client.lag == 0 {
         Paint::Good
     } else {
@@ -199,7 +203,7 @@ fn client_row(client: &ClientStatus) -> Vec<Cell> {
         state,
         number(client.version).into(),
         Cell::painted(number(client.lag), paint),
-        or_dash(client.service.as_ref()).into(),
+        or_dash(service).into(),
         library.into(),
         or_dash(client.token_name.as_ref().or(client.token.as_ref())).into(),
     ]

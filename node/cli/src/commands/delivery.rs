@@ -10,7 +10,7 @@ use pennon_client::api::{
     AbsentClients, ClientStatus, Delivery, ExposureCount, FlagStatus, Laggard, LaggardState,
     NodePart, WriteDelivery, ops,
 };
-use pennon_editing::findings::clients::INCOMPLETE;
+use pennon_editing::findings::clients::{INCOMPLETE, remote};
 use pennon_evaluator::Version;
 
 use super::lists::moment;
@@ -248,6 +248,7 @@ fn summary(delivery: &Delivery) -> String {
     let mut parts = vec![match connected {
         _ if is_to_all && in_all == 0 => format!("delivered to all: {}", counted(relays, "relay")),
         _ if is_to_all => format!("delivered to all: {}", counted(in_all, "client")),
+        0 if is_whole && delivery.remote_services.is_some() => "no client streams".to_owned(),
         0 if is_whole => "no client is connected".to_owned(),
         0 => "no client is connected to the reachable nodes".to_owned(),
         _ if is_whole => known,
@@ -264,6 +265,9 @@ fn summary(delivery: &Delivery) -> String {
         delivery.polled.filter(|_| !is_to_all),
         "got it by polling",
     ));
+    if let Some(services) = &delivery.remote_services {
+        parts.push(shown(&remote(services)));
+    }
     parts.extend(part(delivery.unnamed, "unnamed (status unknown)"));
     parts.extend(part(
         Some(streamless.count() as u64),

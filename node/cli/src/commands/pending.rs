@@ -253,7 +253,7 @@ impl ListArgs {
                     change.state == PendingState::AwaitingApproval
                         || (self.all && change.needs_approval)
                 }
-                PendingKind::Schedule => change.at_ms.is_some(),
+                PendingKind::Schedule => change.at_ms.is_some() || change.once.is_some(),
                 PendingKind::Rollout => change.rollout.is_some(),
             });
             let is_current = change.state.is_open() || change.obstacle(now_ms()).is_some();

@@ -7,7 +7,7 @@ use pennon_editing::present::title;
 use pennon_editing::releases::wording;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::values::{Obstacle, PendingChange, PendingState};
+use pennon_raft_store::values::{Obstacle, PendingChange, PendingState, Ramp};
 use serde_json::{Value, json};
 
 use crate::commands::lists::print_rows;
@@ -45,6 +45,12 @@ fn status(change: &PendingChange) -> String {
         (PendingState::Active, Some(_)) if change.step == 0 => {
             "waiting before its first step".into()
         }
+        (PendingState::Active, _) if let Some(deployment) = change.required_deployment() => {
+            format!("waiting for {deployment}")
+        }
+        (state, _) if let Some(deployment) = change.required_deployment() => {
+            format!("{}, once {deployment}", state.words())
+        }
         (PendingState::Active, _) if change.awaits_import() => {
             format!("awaiting an import{reached}")
         }
@@ -75,12 +81,8 @@ async fn guards(
     id: &str,
     change: &PendingChange,
 ) -> Result<Option<GuardStatuses>, Failure> {
-    if !change.state.is_open()
-        || change
-            .rollout
-            .as_ref()
-            .is_none_or(|ramp| !ramp.is_guarded())
-    {
+    let is_guarded = change.rollout.as_ref().is_some_and(Ramp::is_guarded);
+    if !(change.state.is_open() && is_guarded) && change.required_deployment().is_none() {
         return Ok(None);
     }
     Ok(Some(
@@ -91,7 +93,10 @@ async fn guards(
 /// Why it stands where it does.
 fn reasons(change: &PendingChange, guards: Option<GuardStatuses>) -> Vec<String> {
     let stored = change.obstacle(now_ms()).map(|(_, why)| why.to_owned());
-    let Some(GuardStatuses { items, .. }) = guards else {
+    let Some(GuardStatuses {
+        items, deployment, ..
+    }) = guards
+    else {
         let evidence = change
             .evidence
             .iter()
@@ -117,6 +122,7 @@ fn reasons(change: &PendingChange, guards: Option<GuardStatuses>) -> Vec<String>
     stored
         .filter(|_| !is_explained)
         .into_iter()
+        .chain(deployment)
         .chain(lines)
         .collect()
 }
@@ -183,6 +189,9 @@ pub(super) async fn show_with(
         let mut body = object.json();
         if let Some(guards) = guards {
             body["guards"] = json!(guards.items);
+            if let Some(status) = guards.deployment {
+                body["deployment"] = status.into();
+            }
         }
         let review = context
             .call(ops::ReviewPending::new(id))

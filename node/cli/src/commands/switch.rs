@@ -14,7 +14,7 @@ use super::delivery;
 use super::edit::rule::read_conditions;
 use super::write::single::Single;
 use super::write::submit::{Outcome, submit};
-use super::write::{self, Saved, WriteArgs};
+use super::write::{self, OnceArgs, Saved, WriteArgs};
 use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
@@ -30,11 +30,14 @@ pub struct EnableCommand {
     flags: Vec<String>,
 
     /// End only the kill switch that flag disable made with the same conditions
-    #[arg(long, value_name = "CONDITION")]
+    #[arg(long, value_name = "CONDITION", conflicts_with = "once")]
     when: Vec<String>,
 
     #[command(flatten)]
     scope: EnvArgs,
+
+    #[command(flatten)]
+    once: OnceArgs,
 
     #[command(flatten)]
     why: WriteArgs,
@@ -132,13 +135,17 @@ impl EnableCommand {
                 _ => Ok(()),
             };
         }
-        let mut enable = Single::new(ops::EnableFlag::new(&self.scope.env, flag));
+        let mut enable = Single::new(self.for_all(flag));
         let submitted = submit(context, &self.why, &self.live, &mut enable).await?;
         items.push(submitted.json());
         match submitted.outcome {
             Outcome::Written(written) => delivery::report(context, written.into_inner().delivery),
             _ => Ok(()),
         }
+    }
+
+    fn for_all(&self, flag: &str) -> ops::EnableFlag {
+        ops::EnableFlag::new(&self.scope.env, flag).once(self.once.text().as_deref())
     }
 
     fn for_some(&self, context: &CliContext, flag: &str) -> Result<ops::EnableFlagFor, Failure> {
@@ -170,7 +177,7 @@ impl EnableCommand {
             return self.enable_for_some(context, flag).await;
         }
         let environment = &self.scope.env;
-        let enable = ops::EnableFlag::new(environment, flag);
+        let enable = self.for_all(flag);
         let Some(saved) = write::send(context, enable, &self.why, &self.live).await? else {
             return Ok(());
         };

@@ -11,7 +11,7 @@ use pennon_evaluator::document::Flag;
 use super::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
-use crate::output::terminal::{Cell, counted, shown};
+use crate::output::terminal::{Cell, counted, or_dash, shown};
 use crate::remote::connection::CliContext;
 use crate::remote::describe;
 
@@ -82,8 +82,9 @@ fn print(context: &CliContext, traffic: &FlagTraffic, flag: Option<&Flag>) -> Re
         terminal.line("")?;
         let rows = services
             .into_iter()
-            .map(|(name, reads)| service_row(flag, name, &reads));
-        print_rows(context, &["SERVICE", "LAST READ", "RUNNING TOTALS"], rows)?;
+            .map(|(name, reads)| service_row(flag, name, &reads, traffic));
+        let header = ["SERVICE", "LAST READ", "DEFAULT", "RUNNING TOTALS"];
+        print_rows(context, &header, rows)?;
     }
     if let Some(change) = traffic.changes.last() {
         terminal.line(shown(&format!(
@@ -126,7 +127,17 @@ fn series_row(flag: Option<&Flag>, series: &ResultSeries, total: u64) -> Vec<Cel
     ]
 }
 
-fn service_row(flag: Option<&Flag>, service: &str, reads: &[&ServiceReads]) -> Vec<Cell> {
+fn service_row(
+    flag: Option<&Flag>,
+    service: &str,
+    reads: &[&ServiceReads],
+    traffic: &FlagTraffic,
+) -> Vec<Cell> {
+    let mut defaults = traffic.defaults.iter().flatten();
+    let default = defaults.find(|one| one.service == service).map(|one| {
+        let values = Vec::from_iter(one.values.iter().map(bool::to_string));
+        values.join(" and ")
+    });
     let times = reads.iter().map(|one| &one.last_at);
     let last = times.max_by_key(|time| time.parse::<jiff::Timestamp>().ok());
     let totals = reads.iter().map(|one| {
@@ -139,6 +150,7 @@ fn service_row(flag: Option<&Flag>, service: &str, reads: &[&ServiceReads]) -> V
     vec![
         service.into(),
         last.map(|time| moment(time)).unwrap_or_default().into(),
+        or_dash(default).into(),
         Vec::from_iter(totals).join(", ").into(),
     ]
 }

@@ -8,6 +8,7 @@ use clap::Args;
 use pennon_client::admin::{self, Response};
 use pennon_client::api::{Approval, DryRun, Operation, Preview, WriteOperation};
 use pennon_evaluator::Code;
+use pennon_raft_store::values::Deployment;
 
 pub use self::objects::{ChangeCommand, DeleteCommand, PutCommand, change};
 pub(crate) use self::objects::{
@@ -65,6 +66,19 @@ pub struct WriteArgs {
     /// Also delete stored events or history
     #[arg(long)]
     pub(super) delete_data: bool,
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub struct OnceArgs {
+    /// Wait until every client of a service runs this version of its program or a later one, such as 'shop >= 2.4'
+    #[arg(long, value_name = "SERVICE >= VERSION", conflicts_with_all = ["at", "ack"])]
+    once: Option<Deployment>,
+}
+
+impl OnceArgs {
+    pub(crate) fn text(&self) -> Option<String> {
+        self.once.as_ref().map(ToString::to_string)
+    }
 }
 
 #[derive(Args, Clone, Copy, Debug, Default)]

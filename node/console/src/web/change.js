@@ -13,6 +13,7 @@ import { showSaved } from './ui/saved.js';
 
 /** Between two questions whether a write happened. */
 const AGAIN_MS = 1000;
+const TYPING_PAUSE_MS = 400;
 
 /** The parameters with which a write accepts a loss, and their labels. */
 const ACCEPTANCES = {
@@ -32,11 +33,11 @@ export const forgetCancelled = () => cancelled.clear();
  * Asks a person, writes, and leaves a notice of who has it. `plan`: title, lead (the first sentence, until the
  * review has one), about (what it means), at (the time that "Apply later" starts with), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
- * needsTime (can only be scheduled), movesFrom (the time that it replaces), request (see `api.write`),
+ * needsTime (can only be scheduled), takesOnce (can wait for a deployment), movesFrom (the time that it replaces), request (see `api.write`),
  * environments (whose clients are waited for), objects (where the address of the request
  * does not name them), sending (called before the request is sent), review (for the time in "Apply later", resolves to `lead`, `view`, `allowed`,
  * `needs_approval`, `losses`, `fingerprint` and perhaps another `request`; only an urgent change can be saved before that). Returns what was written, or null.
- * `review` also gets a signal, which aborts when its view is replaced or the dialog closes, and what has put an earlier review out of date, if anything.
+ * `review` also gets a signal, which aborts when its view is replaced or the dialog closes, what has put an earlier review out of date, if anything, and the deployment.
  * The write is bound to the review on the screen. If the node finds that out of date, the dialog shows the new one.
  */
 export function change(plan) {
@@ -86,6 +87,8 @@ export function change(plan) {
       required: plan.needsTime,
       'aria-label': 'Apply later',
     });
+    const once = h('input', { name: 'once', placeholder: 'shop >= 2.4', autocomplete: 'off' });
+    const deployment = () => once.value.trim() || undefined;
     const canWait =
       plan.needsTime ||
       (!plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where));
@@ -156,7 +159,8 @@ export function change(plan) {
     let started = 0;
     let replaced = new AbortController();
     const showReview = async () => {
-      fill(go, later.value && !plan.movesFrom ? 'Schedule change' : plan.label);
+      const waits = (later.value && !plan.movesFrom) || deployment();
+      fill(go, waits ? 'Schedule change' : plan.label);
       if (!plan.review || (plan.needsTime && !later.value)) return;
       started += 1;
       if (plan.movesFrom && later.value === localTime(plan.movesFrom)) {
@@ -181,7 +185,7 @@ export function change(plan) {
         fingerprint: reviewedFingerprint,
         losses,
         error,
-      } = await plan.review(dueAt(), signal, changed).catch(failed);
+      } = await plan.review(dueAt(), signal, changed, deployment()).catch(failed);
       if (number !== started) return;
       request = reviewedRequest ?? plan.request;
       // After a review that failed, only the one before it can be confirmed.
@@ -201,6 +205,14 @@ export function change(plan) {
       allowSaving(plan.urgent || (allowed !== false && !(error && changed)));
     };
     later.addEventListener('input', showReview);
+    // Half a condition is invalid, so the review waits until the typing pauses.
+    let typing;
+    once.addEventListener('input', () => {
+      clearTimeout(typing);
+      started += 1;
+      allowSaving(false);
+      typing = setTimeout(showReview, TYPING_PAUSE_MS);
+    });
     offerApproval(plan.needsApproval === true);
     showReview();
     const title = h('h2', null, plan.title);
@@ -238,6 +250,8 @@ export function change(plan) {
           `Apply later (${plan.needsTime ? '' : 'optional; '}${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`,
           later,
         ),
+      plan.takesOnce &&
+        h('label', null, 'Apply once deployed (optional; service >= version)', once),
       acceptances,
     );
     const submit = async (event) => {
@@ -257,7 +271,14 @@ export function change(plan) {
       try {
         written = await insist(
           request,
-          { reason: reason.value.trim(), at, approval, reviewed: fingerprint, ...accepted },
+          {
+            reason: reason.value.trim(),
+            at,
+            once: deployment(),
+            approval,
+            reviewed: fingerprint,
+            ...accepted,
+          },
           outcome,
           ended.signal,
         );
@@ -281,7 +302,7 @@ export function change(plan) {
         return;
       }
       dialog.close();
-      announce(plan, written, { at, approval }, reviewed);
+      announce(plan, written, { at, once: deployment(), approval }, reviewed);
     };
     const dialog = h(
       'dialog',
@@ -298,7 +319,7 @@ export function change(plan) {
 }
 
 /** Says what became of a write. The warnings that its review showed are not repeated. */
-function announce(plan, written, { at, approval }, reviewed) {
+function announce(plan, written, { at, once, approval }, reviewed) {
   const { version, previous_version: before, pending } = written;
   // In a change set, a pointer starts at the list of writes, which the user has never seen.
   const warnings = (written.warnings ?? []).map((one) => ({
@@ -307,6 +328,10 @@ function announce(plan, written, { at, approval }, reviewed) {
   }));
   let waits = at && 'Scheduled';
   let when = at && `It is due on ${zonedTime(at)}.`;
+  if (once) {
+    waits = 'Scheduled';
+    when = `It is due once ${once} is deployed.`;
+  }
   if (['paused', 'suspended'].includes(written.change?.state)) {
     waits &&= 'Moved';
     when = `It stays ${written.change.state}, and runs only once it is resumed.`;

@@ -90,7 +90,7 @@ export function receipts(said) {
   const where = said.nodes.every((node) => node.answers) ? '' : ' to reachable nodes';
   const people =
     connected === 0
-      ? `No clients are connected${where}.`
+      ? `No clients ${said.remote_services ? 'are streaming' : 'are connected'}${where}.`
       : `${acknowledged} of ${counted(connected, said.to_all ? 'client' : 'connected client')} up to date.`;
   return h(
     'div',
@@ -108,6 +108,8 @@ export function receipts(said) {
     warning && absentTable(absent, laggards),
     behind > 0 && lagging(laggards, behind, absent?.clients ?? []),
     said.polled && hint(`${counted(said.polled, 'client')} got it by polling.`),
+    said.remote_services &&
+      hint(`Remote clients (${said.remote_services.join(', ')}) get it with their next request.`),
     absent && absentCounts(absent),
     absent?.incomplete &&
       hint(

@@ -1,12 +1,13 @@
 //! Judges what an environment's applications do: who is gone, whose token expires, and which reads are mistakes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use pennon_client::api::{
     ClientList, ClientStatus, Delivery, Finding, Laggard, LaggardState, Mistake,
 };
 use pennon_evaluator::Version;
+use pennon_raft_store::values::Deployment;
 
 use super::Severity;
 use crate::present::words::{age, counted, cut, some_of, some_of_total};
@@ -29,6 +30,7 @@ pub fn delivery(env: &str, delivery: &Delivery, version: Version) -> Finding {
     let missing: Vec<_> = delivery.laggards.iter().flatten().filter(counts).collect();
     if missing.is_empty() {
         let text = match connected {
+            0 if let Some(services) = &delivery.remote_services => remote(services),
             0 => "no named client is connected".to_owned(),
             1 => format!("the connected client has version {version}"),
             n => format!("all {n} connected clients have version {version}"),
@@ -53,6 +55,12 @@ pub fn delivery(env: &str, delivery: &Delivery, version: Version) -> Finding {
     finding(state, text).with_remedy(format!(
         "Check their logs or restart them. Details: pennon status --env {env}"
     ))
+}
+
+/// Names the services that have a node evaluate, and so are in no receipt.
+pub fn remote(services: &[String]) -> String {
+    let names = some_of(services, NAMED_MAX);
+    format!("remote clients ({names}) get changes with their next request")
 }
 
 /// A client with its version, and when it was last seen.
@@ -156,6 +164,24 @@ fn expiring(env: &str, list: &ClientList, now: Timestamp) -> Vec<Finding> {
     findings.collect()
 }
 
+/// A flag is on for clients that lack the deployment that it waited for.
+pub fn returned(env: &str, flag: &str, deployment: &Deployment, clients: &str) -> Finding {
+    let text = format!(
+        "environment {env}: {flag} was enabled for {deployment}, \
+         but is now served to {clients}"
+    );
+    let remedy = format!(
+        "If the service was rolled back, run: pennon flag disable {flag} --env {env}. \
+         Then enable it again with --once."
+    );
+    let mut finding = Severity::Warning
+        .finding("deployments", text)
+        .with_remedy(remedy);
+    finding.flag = Some(flag.into());
+    finding.environment = Some(env.into());
+    finding
+}
+
 pub fn mistakes(env: &str, all: &[Mistake], total: usize) -> impl Iterator<Item = Finding> {
     let listed = all.iter().take(MISTAKES_MAX).map(move |mistake| {
         let (what, remedy) = explained(env, mistake);
@@ -174,9 +200,38 @@ pub fn mistakes(env: &str, all: &[Mistake], total: usize) -> impl Iterator<Item 
     });
     let more = total.checked_sub(MISTAKES_MAX).filter(|more| *more > 0);
     listed.chain(more.map(|more| {
-        let text = format!("environment {env}: {more} less frequent mistakes are not shown");
+        let text = format!("environment {env}: {more} more mistakes are not shown");
         Severity::Warning.finding("evaluations", text)
     }))
+}
+
+/// Names the services that would get different values if a flag could not be read. The defaults are by flag and service.
+pub fn differing_defaults(
+    env: &str,
+    all: &BTreeMap<&str, BTreeMap<&str, BTreeSet<bool>>>,
+) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for (flag, defaults) in all.iter().take(MISTAKES_MAX) {
+        let [with_true, with_false] = [true, false].map(|value| {
+            let services = defaults.iter().filter(|(_, own)| own.contains(&value));
+            let services = Vec::from_iter(services.map(|(service, _)| (*service).to_owned()));
+            some_of(&services, NAMED_MAX)
+        });
+        let text = format!(
+            "environment {env}: the default of {flag} in the code is true in {with_true}, \
+             but false in {with_false}"
+        );
+        let mut finding = Severity::Warning.finding("defaults", text).with_remedy(
+            "Use one default, or they disagree when the flag is removed or a process starts in an outage.",
+        );
+        finding.flag = Some((*flag).into());
+        found.push(finding);
+    }
+    if let more @ 1.. = all.len().saturating_sub(MISTAKES_MAX) {
+        let text = format!("environment {env}: the defaults of {more} more flags differ");
+        found.push(Severity::Warning.finding("defaults", text));
+    }
+    found
 }
 
 /// What the service does, and what to do about it.
@@ -208,12 +263,19 @@ fn explained(env: &str, mistake: &Mistake) -> (String, String) {
             format!("reads {flag} as the wrong type, and gets its default"),
             format!("See the flag's type: pennon flag get {flag}"),
         ),
-        "missing_attribute" => (
-            format!("evaluates {flag} without the attribute {attribute}"),
-            "Supply the attribute, which rules and kill switches for some subjects need to match. \
-             If it is optional, set if_missing in the clause."
-                .into(),
-        ),
+        "missing_attribute" => {
+            let others = mistake.other_flags.map_or(String::new(), |count| {
+                format!(" and {}", counted(count, "other flag"))
+            });
+            (
+                format!("evaluates {flag}{others} without the attribute {attribute}"),
+                format!(
+                    "Supply the attribute, which rules and kill switches for some subjects need to match. \
+                     If only some subjects have it, put the condition '{attribute} exists' \
+                     before the one that compares it, which changes no result."
+                ),
+            )
+        }
         _ => (
             format!("evaluates {flag} with an attribute {attribute} of the wrong type"),
             format!("See what the rule compares: pennon policy get {flag} --env {env}"),

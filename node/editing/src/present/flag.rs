@@ -285,6 +285,19 @@ fn progress(flag: &Flag, change: &PendingChange, what: &str) -> String {
         };
         return format!("Rolling out {variant}: {step}{hindrance}");
     }
+    if let Some(deployment) = change.required_deployment() {
+        return match change.state {
+            PendingState::Active if change.held.is_some() => {
+                format!("Waiting for its guard: {what}")
+            }
+            PendingState::Active => format!("Waiting for {deployment}: {what}"),
+            _ => format!(
+                "{}{}: {what}, once {deployment}",
+                state[..1].to_uppercase(),
+                &state[1..]
+            ),
+        };
+    }
     match change.state {
         PendingState::Active if change.is_held_for_upgrade() => {
             format!("Waiting for the upgrade: {what}")

@@ -58,6 +58,9 @@ pub struct Profile {
     pub service: Option<String>,
     pub host: Option<String>,
     pub reports_counts: bool,
+    /// The version of its program.
+    #[serde(skip)]
+    pub service_version: Option<String>,
 }
 
 impl Profile {
@@ -201,6 +204,9 @@ impl Session {
         }
         if is_same || has_instance {
             merged.version = later.version.max(earlier.version);
+            // A copy that came by way of the previous release lacks it.
+            let [own, other] = [later, earlier].map(|one| one.profile.service_version.as_ref());
+            merged.profile.service_version = own.or(other).cloned();
         }
         merged
     }
@@ -285,6 +291,8 @@ impl Mark {
 
 /// Those of the sessions, and then of the runs, in their order.
 const DETAILS: Field<Vec<Details>> = Field::new("details");
+/// Those of the sessions.
+const SERVICE_VERSIONS: Field<Vec<Option<String>>> = Field::new("service_versions");
 const MARKS: Field<Vec<(Mark, u64)>> = Field::new("marks");
 const LOST_COPY: Field<bool> = Field::new("lost_copy");
 
@@ -311,6 +319,11 @@ impl Changes {
         let mut tail = Tail::default();
         tail.set(&MARKS, &self.marks);
         tail.set(&DETAILS, &sessions.chain(runs).collect());
+        let profiles = self.sessions.iter().map(|(_, session)| &session.profile);
+        let versions = Vec::from_iter(profiles.map(|one| one.service_version.clone()));
+        if versions.iter().any(Option::is_some) {
+            tail.set(&SERVICE_VERSIONS, &versions);
+        }
         if self.has_lost_copy {
             tail.set(&LOST_COPY, &true);
         }
@@ -329,6 +342,10 @@ impl Changes {
             .zip(tail.get(&DETAILS).unwrap_or_default())
         {
             *own = details;
+        }
+        let versions = tail.get(&SERVICE_VERSIONS).unwrap_or_default();
+        for ((_, session), version) in self.sessions.iter_mut().zip(versions) {
+            session.profile.service_version = version;
         }
         self.marks = tail.get(&MARKS).unwrap_or_default();
         self.has_lost_copy = tail.get(&LOST_COPY) == Some(true);

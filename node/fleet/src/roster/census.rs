@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use pennon_evaluator::{EnvironmentKey, Version};
 
+use super::deployment::Awaited;
 use super::relays::{self, Relay};
 use super::table::Rows;
 use super::{RECENT_MS, REFRESH_MS, excuses};
@@ -23,6 +24,7 @@ pub(super) struct Situation<'a> {
     pub(super) bounds_ms: BTreeMap<EnvironmentKey, u64>,
     /// The runs of nodes and relays that are in contact. Streams with a serial below the value are in its tally.
     pub(super) running: BTreeMap<u64, u64>,
+    pub(super) awaited: &'a Awaited,
     pub(super) is_accepted: &'a dyn Fn(&Credential) -> bool,
 }
 
@@ -200,6 +202,7 @@ impl Client {
             ClientState::Remote => situation.is_recent(seen_ms) && is_accepted(),
             ClientState::OnDemand => situation.is_retained(seen_ms) && is_accepted(),
             _ if situation.is_retained(heard_ms) => true,
+            _ if situation.awaited.keeps(&key.0, &session) => true,
             ClientState::Closed => situation.is_recent(seen_ms),
             _ => refused_ms.is_some_and(|ms| situation.is_recent(ms)),
         };

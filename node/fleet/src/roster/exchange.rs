@@ -10,6 +10,7 @@ use pennon_raft_store::raft::MemberStatus;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Roster;
+use super::deployment::Awaited;
 use crate::protocol::calls::RosterCall;
 use crate::protocol::sessions::{Changes, Mark};
 
@@ -201,9 +202,10 @@ impl Roster {
 
     fn sweep(&self) {
         let census = self.read_cached();
+        let awaited = Awaited::of(&self.context.raft.view());
         let mut table = self.table();
         table.keep_conclusions(&census);
-        if let forgotten @ 1.. = table.expire(census.now_ms, self.retention_ms) {
+        if let forgotten @ 1.. = table.expire(census.now_ms, self.retention_ms, &awaited) {
             tracing::warn!(
                 forgotten,
                 "the roster is full; the oldest absent clients are no longer listed or counted"

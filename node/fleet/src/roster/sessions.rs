@@ -7,6 +7,7 @@ use pennon_cluster::clock::Clock;
 use pennon_cluster::net::Breakage;
 use pennon_evaluator::{EnvironmentKey, Version};
 
+use super::deployment::Awaited;
 use super::table::RosterTable;
 use super::{REFRESH_MS, relay_label};
 use crate::protocol::clients::ClientKey;
@@ -82,8 +83,11 @@ impl LocalSessions {
 
     /// Removes a relay's sessions that ended long enough ago to have been passed on.
     pub fn expire(&self, retention: Duration) {
-        self.current_table("")
-            .expire(self.time_ms(), retention.as_millis() as u64);
+        self.current_table("").expire(
+            self.time_ms(),
+            retention.as_millis() as u64,
+            &Awaited::default(),
+        );
     }
 
     /// Whether a client that can say goodbye streams or polls here.
@@ -182,6 +186,7 @@ impl LocalSessions {
         let profile = Profile {
             agent: None,
             host: None,
+            service_version: None,
             ..profile
         };
         let mut session = self.session(Presence::Remote, Version::ZERO, profile);

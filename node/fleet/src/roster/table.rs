@@ -9,6 +9,7 @@ use std::sync::Arc;
 use pennon_evaluator::Version;
 
 use super::census::{Census, Client};
+use super::deployment::Awaited;
 use super::{RECENT_MS, REFRESH_MS};
 use crate::protocol::sessions::{Changes, Details, Key, Mark, Presence, Run, Session};
 
@@ -285,17 +286,17 @@ impl RosterTable {
 
     /// Removes what is past the retention, and the oldest rows beyond the limits. Returns how many absent clients and
     /// marks went early. Goodbyes stay that long too, to outrank a returning member's old copy.
-    pub(super) fn expire(&mut self, now_ms: u64, retention_ms: u64) -> usize {
+    pub(super) fn expire(&mut self, now_ms: u64, retention_ms: u64, awaited: &Awaited) -> usize {
         let before_ms = now_ms.saturating_sub(retention_ms.max(RECENT_MS));
         let is_past = |seen_ms: u64, details: Details| {
             seen_ms < before_ms && details.refused_ms < Some(before_ms)
         };
         let [mut expired, mut silent, mut closed, mut quiet, mut marks] = [const { Vec::new() }; 5];
         let mut runs_in_use = BTreeSet::new();
-        for (session, revision) in self.sessions.values() {
+        for (key, (session, revision)) in &self.sessions {
             let run = self.run(session.run);
             let entry = (session.seen_ms(run), *revision);
-            if is_past(entry.0, session.details) {
+            if is_past(entry.0, session.details) && !awaited.keeps(&key.0, session) {
                 expired.push(entry);
                 continue;
             }

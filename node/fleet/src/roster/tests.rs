@@ -1,5 +1,6 @@
 //! The pure roster, fed as a node feeds it, under a clock that the test moves.
 
+mod deployments;
 mod journey;
 mod rules;
 
@@ -47,6 +48,7 @@ fn profile(service: &str, host: &str) -> Profile {
         service: Some(service.into()),
         host: Some(host.into()),
         reports_counts: true,
+        service_version: None,
     }
 }
 
@@ -84,6 +86,7 @@ struct World {
     /// Those that reach the node, by run.
     relays: BTreeMap<u64, RunningRelay>,
     ended_tokens: BTreeSet<&'static str>,
+    awaited: Awaited,
 }
 
 impl World {
@@ -94,6 +97,7 @@ impl World {
             clock,
             relays: BTreeMap::new(),
             ended_tokens: BTreeSet::new(),
+            awaited: Awaited::default(),
         }
     }
 
@@ -111,9 +115,12 @@ impl World {
 
     /// Its id is its host's name.
     fn start_at(&self, relay: Option<u64>, service: &str, host: &str) -> Process {
+        self.start_with(relay, host, profile(service, host))
+    }
+
+    fn start_with(&self, relay: Option<u64>, id: &str, profile: Profile) -> Process {
         let server = relay.map_or(&self.node, |run| &self.relays[&run].sessions);
-        let key = self.key(host);
-        let profile = profile(service, host);
+        let key = self.key(id);
         let stream = server.note_stream(
             key.clone(),
             Version::ZERO,
@@ -187,6 +194,7 @@ impl World {
             retention_ms: DAY * 60_000,
             bounds_ms: [(production(), 10_000)].into(),
             running: running.map(|run| (*run, u64::MAX)).collect(),
+            awaited: &self.awaited,
             is_accepted: &|credential| !self.ended_tokens.contains(credential.token_id().unwrap()),
         };
         Census::of(self.table().rows(), &situation)
@@ -200,7 +208,8 @@ impl World {
         }
         let census = self.census();
         self.table().keep_conclusions(&census);
-        self.table().expire(census.now_ms, DAY * 60_000);
+        self.table()
+            .expire(census.now_ms, DAY * 60_000, &self.awaited);
         census
     }
 

@@ -193,7 +193,7 @@ impl Gathered {
         for (series, services) in self.summary.series_of(flag) {
             let received = match series.result {
                 ReadResult::Variant => Received::Variant,
-                result if result.is_about_attribute() => continue,
+                result if result.is_beside_read() => continue,
                 _ => Received::CodeDefault,
             };
             for (service, total) in services {

@@ -81,7 +81,7 @@ fn reads_of(
     let mut found = None;
     for (series, count) in counts.iter().filter(|(one, _)| one.flag == policy.key()) {
         let (reads, total): &mut (HostReads, u64) = found.get_or_insert_default();
-        if !series.result.is_about_attribute() {
+        if !series.result.is_beside_read() {
             *total = total.saturating_add(*count);
         }
         reads.read_ms = now_ms;

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 pub use self::bulk::BulkScope;
 use self::counts::Counts;
+pub use self::defaults::{Defaults, default_series};
 pub use self::gathered::{BulkRead, Gathered, describe_readers, minute};
 use self::hosts::Hosts;
 use self::last_reads::LastReads;
@@ -28,6 +29,7 @@ use crate::usage_ledger::{ReadCount, Series};
 mod archive;
 mod bulk;
 mod counts;
+mod defaults;
 mod gathered;
 mod hosts;
 mod last_reads;

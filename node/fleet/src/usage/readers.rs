@@ -80,12 +80,15 @@ pub async fn find(
                 true => read.who,
                 false => "in an environment that this token does not cover".into(),
             };
+            let fallbacks = read.fallbacks.filter(|_| is_visible);
+            let fallbacks = fallbacks.map_or(String::new(), |text| format!(": {text}"));
             let sentence = format!("{flag} was read {who}");
             if removal.is_protected && read.is_recent {
-                let sentence = format!("{sentence}, and {}", consequence(&removal.cause));
+                let sentence =
+                    format!("{sentence}, and {}{fallbacks}", consequence(&removal.cause));
                 readers.in_use.push((removal, sentence));
             } else {
-                warnings.push(sentence);
+                warnings.push(sentence + &fallbacks);
             }
         }
         if is_whole && warnings.len() > 1 {
@@ -126,6 +129,8 @@ struct LastRead {
     who: String,
     /// Whether a service got a value within the protected time.
     is_recent: bool,
+    /// What those services get instead, if their defaults are known.
+    fallbacks: Option<String>,
 }
 
 impl Evidence<'_> {
@@ -158,6 +163,7 @@ impl Evidence<'_> {
             return Some(LastRead {
                 who: format!("{place} by a client that does not report counts (last at {at})"),
                 is_recent: last_ms > self.since_ms,
+                fallbacks: None,
             });
         }
         if readers.is_empty() {
@@ -172,7 +178,11 @@ impl Evidence<'_> {
             .filter(|(service, _)| !is_repair && is_recent(service));
         let recent: BTreeMap<&str, Total> = recent.map(|(name, total)| (*name, *total)).collect();
         let named = if recent.is_empty() { &readers } else { &recent };
+        // The readers of a dependent flag do not fall back to a default of their own.
+        let direct = named.keys().copied().filter(|_| read == flag);
+        let summary = &self.gathered.summary;
         Some(LastRead {
+            fallbacks: summary.fallbacks(self.view, environment, flag, direct),
             who: format!("{place} by {}", describe_readers(named)),
             is_recent: !recent.is_empty(),
         })
@@ -206,6 +216,30 @@ impl Evidence<'_> {
         services.extend(tokens.map(|token| service_of(token)));
         services
     }
+}
+
+/// What the pages of an environment get once a flag is hidden from them, if their defaults are known.
+pub async fn page_fallbacks(
+    usage: &Usage,
+    view: &Machine,
+    environment: &EnvironmentKey,
+    flag: &str,
+) -> Option<String> {
+    let pages = browser_services(view, environment);
+    if pages.is_empty() {
+        return None;
+    }
+    let selection = Selection {
+        flags: Some([flag.to_owned()].into()),
+        ..Selection::since(usage.context.time_ms().saturating_sub(PROTECTED_MS))
+    };
+    let summary = usage
+        .gather(environment, selection, GATHER_MAX)
+        .await
+        .summary;
+    let readers = summary.readers(flag).into_keys();
+    let readers = readers.filter(|service| pages.contains(*service));
+    summary.fallbacks(view, environment, flag, readers)
 }
 
 /// The services under which the reads of pages are counted.

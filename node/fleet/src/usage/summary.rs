@@ -97,7 +97,7 @@ impl Summary {
     pub fn readers(&self, flag: &str) -> BTreeMap<&str, Total> {
         let reads = self
             .series_of(flag)
-            .filter(|(series, _)| !series.result.is_about_attribute())
+            .filter(|(series, _)| !series.result.is_beside_read())
             .filter(|(series, _)| series.result != ReadResult::Lost);
         let mut readers = BTreeMap::<_, Total>::new();
         for (service, total) in reads.flat_map(|(_, services)| services) {

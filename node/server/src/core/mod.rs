@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use crate::plane::DataPlane;
 use crate::webhook_queues::WebhookQueues;
 
+mod bulk_readers;
 pub(crate) mod event_pages;
 mod eviction;
 mod experiment_health;

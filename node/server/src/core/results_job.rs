@@ -112,6 +112,7 @@ impl ResultsJob {
                     .await?,
             );
         }
+        self.warn_of_bulk_readers(&mut results).await;
         let late = self.late_outcomes(now_ms).await;
         if late.iter().any(|one| one.is(Code::LateOutcomes)) {
             let verdict = &mut results.verdict;

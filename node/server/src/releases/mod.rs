@@ -1,6 +1,7 @@
 //! What the leader does for pending changes, and webhooks. The store decides each transition; this module only asks.
 
 pub(crate) mod canary;
+pub(crate) mod deployments;
 pub(crate) mod finalizer;
 pub(crate) mod guard;
 mod prometheus;

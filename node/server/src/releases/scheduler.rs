@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Integrations;
+use super::deployments::{self, Complete};
 use super::watcher::{is_watched, watch};
 use crate::core::Core;
 use crate::core::losses::{self, Accepted};
@@ -34,12 +35,19 @@ const DELETIONS_MAX: usize = 1_000;
 pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
     let (mut watchers, mut cleaned) = (BTreeMap::new(), Instant::now());
     let mut logged = BTreeMap::new();
+    let mut deployments = None;
     loop {
         sleep(TICK).await;
         if !matches!(core.raft.leader(), Leader::Here) {
             watchers.clear();
+            deployments = None;
             continue;
         }
+        let (_, complete) = deployments.get_or_insert_with(|| {
+            let (sender, receiver) = tokio::sync::watch::channel(Complete::default());
+            let task = tokio::spawn(deployments::follow(core.clone(), sender));
+            (AbortOnDropHandle::new(task), receiver)
+        });
         let (view, now_ms, mut due) = (core.view(), core.replica.clock.unix_ms(), Vec::new());
         watchers.retain(|key: &Arc<str>, _| {
             view.pending(key)
@@ -47,7 +55,9 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
         });
         split_rollouts(&core, &view).await;
         for (key, change) in view.unfinished() {
-            if is_watched(change, now_ms) {
+            if !complete.borrow().allows(key, change) {
+                watchers.remove(key);
+            } else if is_watched(change, now_ms) {
                 let start = || {
                     AbortOnDropHandle::new(tokio::spawn(watch(
                         core.clone(),

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    Canary, CanaryAction, Metric, PendingOp, PendingWrite, Ramp, StoredValue, parse_with_pointers,
-    require,
+    Canary, CanaryAction, Deployment, Metric, PendingOp, PendingWrite, Ramp, StoredValue,
+    parse_with_pointers, require,
 };
 use crate::legacy::pending::{Generation, is_override_by_timeline};
 use crate::model::command::{Expected, Kind, ObjectId};
@@ -23,7 +23,7 @@ const LATE_MAX_MS: u64 = 3_600_000;
 /// How long a lapsed change is reported, unless it is cancelled.
 const LAPSED_REPORT_MS: u64 = 7 * 86_400_000;
 
-/// A change set that waits for an approval, a time or a guard. Only actions change it.
+/// A change set that waits for an approval, a time, a deployment or a guard. Only actions change it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PendingChange {
     /// Where it stands.
@@ -87,6 +87,9 @@ pub struct PendingChange {
     /// The scheduled time, in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_ms: Option<u64>,
+    /// The deployment that it waits for, instead of a time. Needs feature level 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub once: Option<Deployment>,
     /// Whether it waits for an approval.
     pub needs_approval: bool,
     /// The actor who approved it.
@@ -215,7 +218,7 @@ impl Obstacle {
 /// One entry of a timeline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PendingEvent {
-    /// requested, scheduled, changed, approved, overridden, step, applied, held, awaiting_import, blind, recovered, paused, resumed,
+    /// requested, scheduled, changed, approved, overridden, deployed, step, applied, held, awaiting_import, blind, recovered, paused, resumed,
     /// suspended, lapsed, cancelled, rolled_back, receipt, served, confirmed or withdrawn.
     pub event: String,
     /// The leader's time, in Unix milliseconds.
@@ -298,6 +301,8 @@ pub enum PendingAction {
     Spare(SparedTargets),
     /// Moves the step of an earlier release's rollout out of its policy, into an overlay.
     Split,
+    /// Whether the deployment that a change waits for is complete.
+    Deployed(bool),
 }
 
 /// The subjects who keep their individual target.
@@ -492,7 +497,19 @@ impl PendingChange {
     /// Whether a step that was due at `due_ms` is too late to be applied without a new decision.
     pub fn is_missed(&self, due_ms: u64, now_ms: u64) -> bool {
         let is_late = now_ms.saturating_sub(due_ms) > LATE_MAX_MS && !self.is_held_for_upgrade();
-        self.step == 0 && is_late && !self.only_disables()
+        self.step == 0 && is_late && !self.only_disables() && !self.awaits_deployment()
+    }
+
+    /// The deployment that must be complete for its first step, while that step can still follow.
+    pub fn required_deployment(&self) -> Option<&Deployment> {
+        let is_ahead = self.state.is_open() && self.step == 0;
+        self.once.as_ref().filter(|_| is_ahead)
+    }
+
+    /// Whether the leader has not found that deployment complete.
+    pub fn awaits_deployment(&self) -> bool {
+        self.required_deployment()
+            .is_some_and(|deployment| !deployment.is_complete)
     }
 
     /// Whether its approval is an admin's override.
@@ -645,6 +662,16 @@ impl StoredValue for PendingChange {
             !self.writes.is_empty() && self.writes.iter().all(is_allowed),
             "",
             "tokens, webhooks, autopilot and pending changes cannot be written by a pending change",
+        )?;
+        require(
+            self.once.is_none() || self.at_ms.is_none(),
+            "",
+            "a change waits for a time or for a deployment; choose one",
+        )?;
+        require(
+            self.once.is_none() || self.writes.iter().all(PendingWrite::enables),
+            "",
+            "only an enable or a rollout can wait for a deployment",
         )?;
         self.rollout.as_ref().map_or(Ok(()), |ramp| {
             require(

@@ -25,7 +25,7 @@ const PER_OBJECT_MAX: usize = 100;
 impl Transition<'_> {
     pub(super) fn create(mut self) -> Decision {
         self.change.check().map_err(invalid)?;
-        if self.change.remove_in_use || self.change.delete_data {
+        if self.change.remove_in_use || self.change.delete_data || self.change.once.is_some() {
             level::check(level::FEATURE_LEVEL, self.draft.machine.level())?;
         }
         let (machine, objects) = (&self.draft.machine, Vec::from_iter(self.change.objects()));

@@ -12,6 +12,11 @@ impl Transition<'_> {
         if self.change.step > 0 {
             return Err(self.blocked("has started, so it cannot be moved; pause it instead".into()));
         }
+        if let Some(deployment) = &self.change.once {
+            return Err(self.blocked(format!(
+                "waits for {deployment}, and has no time; cancel it, and schedule it instead"
+            )));
+        }
         if let Some(key) = self.opposite_between(at_ms) {
             return Err(self.blocked(format!(
                 "cannot pass {key}, which takes it back; move or cancel that first"

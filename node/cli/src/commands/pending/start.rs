@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{PolicyArgs, report_action};
 use crate::commands::live::LiveWaitArgs;
-use crate::commands::write::{self, WriteArgs};
+use crate::commands::write::{self, OnceArgs, WriteArgs};
 use crate::failure::Failure;
 use crate::input::values::{finite, percent, seconds};
 use crate::remote::connection::CliContext;
@@ -53,6 +53,8 @@ pub struct StartArgs {
     /// Roll back if a step waits for this long [default: never]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     hold_max: Option<u32>,
+    #[command(flatten)]
+    once: OnceArgs,
     #[command(flatten)]
     why: WriteArgs,
 
@@ -235,6 +237,7 @@ impl StartArgs {
         }
         self.why.refuse_settled()?;
         let start = ops::StartRollout::new(&scope.env, flag, &json!(ramp));
+        let start = start.once(self.once.text().as_deref());
         let started = write::send(context, start, &self.why, &self.live.into()).await;
         let started = started.map_err(|failure| failure.with_places(option))?;
         report_action(context, started).await

@@ -57,7 +57,7 @@ const clientTable = (clients, position) =>
     clients,
     (one) => [
       [one.id, one.host && hint(`Host ${one.host}`)],
-      one.service,
+      [one.service, one.service_version && hint(`Version ${one.service_version}`)],
       [
         one.language && `${one.language} ${one.library_version}`,
         one.reports_counts === false && hint('Does not report counts'),

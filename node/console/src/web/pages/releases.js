@@ -6,7 +6,15 @@ import { change, problem, warningList } from '../change.js';
 import { address, clock, h, moment, zonedTime } from '../dom.js';
 import { pretty } from '../json.js';
 import { session } from '../session.js';
-import { OPEN, entryLink, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
+import {
+  OPEN,
+  awaitedDeployment,
+  entryLink,
+  isOpen,
+  status,
+  watchAgenda,
+  words,
+} from '../ui/agenda.js';
 import { actorName, authorNames, forPeople, quotedReason } from '../ui/authors.js';
 import { button } from '../ui/controls.js';
 import { diffLines, diffView, objectTitle } from '../ui/difference.js';
@@ -52,7 +60,7 @@ export async function releasesPage(page) {
   };
   return [
     heading('Releases'),
-    hint('Changes in all environments that wait for an approval, a time or a guard.'),
+    hint('Changes in all environments that wait for an approval, a time, a deployment or a guard.'),
     agenda.live((entries) => {
       const groups = Object.entries(sections).map(([title, fits]) => ({
         title,
@@ -297,6 +305,7 @@ export async function releasePage(page, key) {
       flagLink,
       limits(now().value, lacked),
     ]),
+    awaitedDeployment(first.value) && !first.value.rollout && openGuards(agenda.page, now),
     first.value.rollout &&
       card(
         'Rollout',

@@ -125,6 +125,7 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
       {
         title: `Roll out ${variantLabel(value, typed.variant)} for ${key} in ${page.env}?`,
         label: 'Start',
+        takesOnce: true,
         body,
         about: unsavedNotice(page.env, key),
       },

@@ -117,17 +117,18 @@ function totalsTable(served, series) {
   );
 }
 
-/** @param {ServiceReads[]} readers @param {{at: number}} position @param {FlagConfig} flag */
-function readersTable(readers, position, flag) {
+/** @param {FlagTraffic} traffic @param {{at: number}} position @param {FlagConfig} flag */
+function readersTable({ readers, defaults = [] }, position, flag) {
   if (readers.length === 0) return hint('No service reported a read in this period.');
   const services = [...Map.groupBy(readers, ({ service }) => service)].sort(([a], [b]) =>
     a.localeCompare(b),
   );
   return pagedTable(
-    ['Read by', 'Running totals', 'Last read'],
+    ['Read by', 'Default in the code', 'Running totals', 'Last read'],
     services,
     ([service, reads]) => [
       service,
+      defaults.find((one) => one.service === service)?.values.join(' and ') ?? 'Unknown',
       reads.map((one) => h('div', null, `${resultText(one, flag)}: ${one.count.toLocaleString()}`)),
       moment(
         reads
@@ -210,7 +211,7 @@ export function flagUsage(page, key, flag, createdAt) {
         ),
     );
     totals.show([series, found.series], () => totalsTable(series, found.series));
-    readers.show(found.readers, () => readersTable(found.readers, position, flag()));
+    readers.show([found.readers, found.defaults], () => readersTable(found, position, flag()));
   }
 
   /** @param {string} minutes */
@@ -248,14 +249,15 @@ export function flagUsage(page, key, flag, createdAt) {
 }
 
 /** @param {Page} page @param {Mistake} mistake */
-function mistakeText(page, { exists, nearest, reads }) {
+function mistakeText(page, { exists, nearest, reads, other_flags: others }) {
+  if (others) return `${resultText(reads)}, also in ${counted(others, 'other flag')}`;
   if (reads.result !== 'not_found') return resultText(reads);
   if (exists)
     return `The flag is archived, has no targeting in ${page.env}, or is not sent to this service.`;
   return ['No such flag.', nearest && [' Did you mean ', linkTo(page, 'flags', nearest), '?']];
 }
 
-/** The mistakes of the last hour, by service. @param {Page} page */
+/** The mistakes of the last hour, in the node's order. @param {Page} page */
 export function mistakeList(page) {
   const position = { at: 0 };
   /** @param {UsageList} found */
@@ -263,10 +265,10 @@ export function mistakeList(page) {
     total > 0 && [
       h('h2', null, 'Mistakes in the last hour'),
       total > mistakes.length &&
-        hint(`The ${mistakes.length} most frequent of ${counted(total, 'mistake')}.`),
+        hint(`The first ${mistakes.length} of ${counted(total, 'mistake')}.`),
       pagedTable(
         ['Service', 'Flag', 'Mistake', 'Running total', 'Last read'],
-        mistakes.toSorted((a, b) => a.reads.service.localeCompare(b.reads.service)),
+        mistakes,
         (one) => [
           one.reads.service,
           one.exists ? linkTo(page, 'flags', one.flag) : h('code', null, one.flag),

@@ -56,6 +56,10 @@ export const words = (name) => (name === 'held' ? 'waiting' : name.replace('_', 
 /** @param {number} ms */
 const time = (ms) => shortTime(Number(ms));
 
+/** `shop >= 2.4`, while a change waits for that. @param {Entry['value']} value */
+export const awaitedDeployment = ({ once, state, step }) =>
+  once && step === 0 && OPEN.includes(state) ? `${once.service} >= ${once.version}` : '';
+
 /** @param {Entry} entry */
 export function status({ value, outcome }) {
   const { state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at } = value;
@@ -78,6 +82,9 @@ export function status({ value, outcome }) {
       : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
   if (rollout && step > 0 && state === 'applied')
     return [badge(state, TONES[state]), `ended at ${withPlainNumbers(rollout.steps)[step - 1]}%`];
+  const awaited = awaitedDeployment(value);
+  if (awaited && !held)
+    return [badge(state === 'active' ? 'waiting' : words(state), TONES[state]), `for ${awaited}`];
   if (state !== 'active')
     return [
       badge(outcome ?? words(state), TONES[state]),

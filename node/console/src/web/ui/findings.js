@@ -37,6 +37,8 @@ const CHECKS = {
   clients: ['Clients', 'clients', 'See clients'],
   'token-expiry': ['Token', 'clients', 'See clients'],
   evaluations: ['Mistake', 'clients', 'See reads'],
+  defaults: ['Defaults differ', 'clients', 'See reads'],
+  deployments: ['Older program', 'clients', 'See clients'],
   releases: ['Release', 'releases', 'See releases'],
   policies: ['Targeting'],
   events: ['Events'],

@@ -165,15 +165,16 @@ const guardView = ({ guard, verdict, text, gauge }) =>
     hint(text),
   );
 
-/** What the guards of the rollout that `current` names see, while it is open. @type {(page: Page, current: () => Item<PendingChange> | undefined) => HTMLElement} */
+/** What the guards of the change that `current` names see, and the deployment that it waits for, while it is open. @type {(page: Page, current: () => Item<PendingChange> | undefined) => HTMLElement} */
 export const openGuards = (page, current) => {
   const element = h('div');
   let ended = new AbortController();
   let shown = '';
   const follow = async () => {
     const item = current();
+    const isFollowed = item && (item.value.rollout || item.value.once);
     const wanted =
-      item?.value.rollout && OPEN.includes(item.value.state) ? `${item.key} ${item.version}` : '';
+      isFollowed && OPEN.includes(item.value.state) ? `${item.key} ${item.version}` : '';
     if (wanted === shown) return;
     shown = wanted;
     ended.abort();
@@ -186,7 +187,7 @@ export const openGuards = (page, current) => {
         { ...page, signal },
         path('pending-changes', item.key, 'guards'),
         GUARDS_EVERY_MS,
-        ({ items }) => items.map(guardView),
+        ({ items, deployment }) => [deployment && h('p', null, deployment), items.map(guardView)],
       ));
     if (!signal.aborted) fill(element, content);
   };

@@ -17,7 +17,7 @@ import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { MoveButton } from './movers.js' */
 /** @import { MenuItem } from './menu.js' */
 
-/** @typedef {{title: string, label: string, lead?: unknown, about?: unknown, at?: number, body?: unknown, query?: api.Query, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean, movesFrom?: number}} Action */
+/** @typedef {{title: string, label: string, lead?: unknown, about?: unknown, at?: number, body?: unknown, query?: api.Query, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean, takesOnce?: boolean, movesFrom?: number}} Action */
 
 /** The diffs of further objects are one click away. */
 const DIFFS_MAX = 8;
@@ -274,8 +274,13 @@ export function reviewButton(...item) {
 export const act = async (page, env, where, { body, query, ...plan }) => {
   const guarded = page.environments.get(env)?.value.protected ? [env] : [];
   const request = { method: 'POST', where, text: JSON.stringify(body), query };
-  const reviewAt = async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => {
-    const preview = await api.dryRun(request, at);
+  const reviewAt = async (
+    /** @type {string} */ at,
+    /** @type {AbortSignal} */ closed,
+    /** @type {string} */ _changed,
+    /** @type {string | undefined} */ once,
+  ) => {
+    const preview = await api.dryRun({ ...request, query: { ...query, once } }, at);
     const flags = await page.store.list('flag');
     // A kill switch asks nothing of clients, and its diff would only repeat its sentence.
     if (plan.urgent) return presented({ ...preview, diffs: [] }, flags);

@@ -24,6 +24,7 @@ export async function turnOn(page, env, key) {
   const written = await act(page, env, `${path('environments', env, 'flags', key)}:enable`, {
     title: `Turn on ${key} in ${env}?`,
     label: 'Turn on',
+    takesOnce: true,
     about: unsavedNotice(env, key),
   });
   if (written && !written.pending) await continueFirstDraft(page, env, key);

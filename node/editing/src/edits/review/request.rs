@@ -484,6 +484,9 @@ impl Editor {
         };
         let what = change.summary();
         let state = match change.state {
+            PendingState::Active if let Some(deployment) = change.required_deployment() => {
+                format!("waiting for {deployment}")
+            }
             PendingState::Active if change.step == 0 && change.at_ms.is_some() => {
                 "scheduled".into()
             }

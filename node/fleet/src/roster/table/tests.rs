@@ -37,12 +37,12 @@ fn a_stream_is_remembered_from_the_time_that_its_node_was_last_alive() {
     table.set_alive(1, "n1", 500);
     table.put(key("a"), session(1, 10, Streaming));
     table.put(key("b"), session(1, 10, Silent));
-    table.expire(RECENT_MS + 500, 0);
+    table.expire(RECENT_MS + 500, 0, &Awaited::default());
     assert_eq!(
         Vec::from_iter(table.sessions().map(|(key, _)| key)),
         [&key("a")]
     );
-    table.expire(RECENT_MS + 501, 0);
+    table.expire(RECENT_MS + 501, 0, &Awaited::default());
     assert_eq!((table.len(), table.runs.len()), (0, 0));
 }
 
@@ -53,7 +53,7 @@ fn deploys_do_not_displace_a_client_that_is_out_of_contact() {
     for n in 0..ENDED_MAX as u64 + 5 {
         table.put(key(&n.to_string()), session(1, 10 + n, Closed));
     }
-    assert_eq!(table.expire(RECENT_MS, 0), 5);
+    assert_eq!(table.expire(RECENT_MS, 0, &Awaited::default()), 5);
     assert_eq!(table.len(), ENDED_MAX + 1);
     assert!(table.get(&key("cut off")).is_some() && table.get(&key("4")).is_none());
 }

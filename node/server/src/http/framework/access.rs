@@ -74,7 +74,7 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         .body
         .is_some_and(|body| body.max > USUAL_LEN_MAX && !body.is_incident)
         && !matches!(permission, Permission::Read | Permission::Relay);
-    match allows(&caller, call.route, named_environment(call)) {
+    match allows(&caller, call.route, named_environment(call, &caller)) {
         true if is_for_editors
             && caller.best_role(None) < Some(TokenRole::Editor)
             && caller
@@ -103,8 +103,8 @@ const NEEDED: &str = "authentication required: send Authorization: Bearer <token
 const UNKNOWN: &str = "invalid token: it was revoked or does not exist";
 
 /// The environment that a request names: the one it is about, or as a filter.
-fn named_environment(call: &Call) -> Option<&str> {
-    let about = call.named_environment();
+fn named_environment<'a>(call: &'a Call, caller: &'a Caller) -> Option<&'a str> {
+    let about = call.environment_named_by(caller);
     about.or_else(|| call.param("environment"))
 }
 
@@ -271,7 +271,7 @@ fn allows(caller: &Caller, route: &Route, environment: Option<&str>) -> bool {
 }
 
 fn refused(call: &Call, caller: &Caller) -> Problem {
-    let needs = match (call.route.permission, named_environment(call)) {
+    let needs = match (call.route.permission, named_environment(call, caller)) {
         (Permission::Write { scoped: false }, _) if caller.has_limited_roles() => {
             "the editor role for all projects and environments".to_owned()
         }

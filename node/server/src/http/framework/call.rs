@@ -138,18 +138,30 @@ impl Call {
             return self.key("environment");
         }
         let wrong = |why: String| Problem::in_header(ENVIRONMENT, why);
-        let missing = || wrong("is required to select the environment".to_owned());
+        let missing = || wrong("is required, unless the token has only one environment".to_owned());
         let text = self.named_environment().ok_or_else(missing)?;
         EnvironmentKey::try_from(text).map_err(|why| wrong(why.to_string()))
     }
 
-    /// The same as it was given: in the path, or where an evaluation has none there, in a header.
+    /// The same as it was given.
     pub(crate) fn named_environment(&self) -> Option<&str> {
-        let in_header = || match self.route.permission {
-            Permission::Evaluate => self.header(ENVIRONMENT).ok().flatten(),
+        self.environment_named_by(&self.caller)
+    }
+
+    /// It is in the path. Some OFREP providers drop that, so an evaluation also goes by a header, or by a token that has only one.
+    pub(crate) fn environment_named_by<'a>(&'a self, caller: &'a Caller) -> Option<&'a str> {
+        let in_path = self.segment("environment");
+        if in_path.is_some() || self.route.permission != Permission::Evaluate {
+            return in_path;
+        }
+        if let Some(name) = self.header(ENVIRONMENT).ok().flatten() {
+            return Some(name);
+        }
+        let token = caller.token().filter(|token| !token.covers_all())?;
+        match token.environments() {
+            [only] => Some(only.as_str()),
             _ => None,
-        };
-        self.segment("environment").or_else(in_header)
+        }
     }
 
     /// The flag in the path.

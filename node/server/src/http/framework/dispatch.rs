@@ -22,6 +22,7 @@ use pennon_cluster::net::places::Place;
 use pennon_cluster::offload;
 use pennon_evaluator::wire::MEDIA_TYPE_EVENTS;
 use tokio::time::Instant;
+use tower::ServiceExt;
 
 use super::access;
 use super::answer::Answer;
@@ -29,7 +30,7 @@ use super::bare::Switch;
 use super::body::{forget_body, read_body, weigh};
 use super::call::Call;
 use super::cors::{CorsOrigins, is_for_browsers};
-use super::ofrep::OfrepErrors;
+use super::ofrep::{self, OfrepErrors};
 use super::problem::{Problem, Slug};
 use super::route::{Gives, Permission, Route, Verb};
 use crate::http::App;
@@ -58,7 +59,7 @@ pub(crate) fn router(table: &'static [Route], app: Arc<App>) -> axum::Router {
             any(move |request| serve(app.clone(), rows.clone(), request)),
         );
     }
-    let router = router.fallback(move |request: Request| {
+    let unknown = move |request: Request| {
         let app = app.clone();
         async move {
             let mut problem = Problem::unknown_path(request.uri().path());
@@ -70,6 +71,14 @@ pub(crate) fn router(table: &'static [Route], app: Arc<App>) -> axum::Router {
             }
             problem.into_answer().into_response(&app)
         }
+    };
+    let exact = router.clone().fallback(unknown).with_state(());
+    // Only a path that has no route gets a second try, so that other requests pay nothing for it.
+    let router = router.fallback(move |mut request: Request| {
+        if let Some(uri) = ofrep::without_doubled_slash(request.uri()) {
+            *request.uri_mut() = uri;
+        }
+        exact.clone().oneshot(request)
     });
     // Without this call, axum builds a handler's service anew for each request.
     router.with_state(())
@@ -320,7 +329,6 @@ fn check_site(route: &Route, headers: &HeaderMap, cors: &CorsOrigins) -> Result<
 mod tests {
     use http_body_util::BodyExt;
     use pennon_cluster::auth::AdminTokens;
-    use tower::ServiceExt;
 
     use super::*;
     use crate::http::framework::route::{self, Conditions, Gives, Permission};

@@ -17,6 +17,14 @@ pub(crate) fn is_evaluation(route: &Route) -> bool {
     route.path.contains(PATH)
 }
 
+/// Some providers append their path to a base URL that ends with a slash, and others need that slash.
+pub(super) fn without_doubled_slash(uri: &Uri) -> Option<Uri> {
+    let (base, rest) = uri.path_and_query()?.as_str().split_once("//ofrep/")?;
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(format!("{base}/ofrep/{rest}").parse().ok()?);
+    Uri::from_parts(parts).ok()
+}
+
 /// Adds what a provider reads. Some look for metadata in every response.
 pub(crate) fn coded(problem: Problem, code: &str) -> Problem {
     let details = problem.detail().to_owned();

@@ -17,6 +17,7 @@ use crate::http::framework::route::Permission;
 
 const ON_DEMAND: &str = "Pennon-On-Demand";
 pub(crate) const SERVICE: &str = "Pennon-Service";
+pub(crate) const SERVICE_VERSION: &str = "Pennon-Service-Version";
 pub(crate) const HOST: &str = "Pennon-Host";
 
 /// What a client reports about its evaluations.
@@ -83,6 +84,7 @@ pub(super) fn profile(call: &Call, reports: Reports) -> Profile {
         // An instance that may be frozen is no host for a canary.
         host: told(HOST).filter(|_| !is_on_demand(call)),
         reports_counts: reports == Reports::Counts,
+        service_version: told(SERVICE_VERSION),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Evaluation counts: the traffic of one flag, the mistakes of applications, and Prometheus.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
@@ -68,7 +69,9 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
     let Summary {
         totals, buckets, ..
     } = &gathered.summary;
-    let is_own = |series: &Series| series.flag == flag.as_str();
+    let is_own = |series: &Series| {
+        series.flag == flag.as_str() && series.result != ReadResult::CallerDefault
+    };
     let object = ObjectId::flag(flag.shared());
     if read.view.object(&object).is_none() && !totals.keys().any(is_own) {
         return Err(Problem::missing(&object).decided(read.decided));
@@ -113,7 +116,15 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
         .gaps()
         .chain(exits(&census, &read.key))
         .chain(indirect_reads(&read.view, &read.key, flag.as_str()));
+    let defaults = gathered.summary.defaults(flag.as_str()).into_iter();
+    let defaults = Vec::from_iter(defaults.map(|(service, values)| {
+        build!(api::ServiceDefault {
+            service: service.into(),
+            values: values.into_iter().collect()
+        })
+    }));
     let body = build!(api::FlagTraffic {
+        defaults: (!defaults.is_empty()).then_some(defaults),
         flag: flag.to_string(),
         environment: read.key.to_string(),
         start: time(from_ms),
@@ -154,7 +165,7 @@ pub(super) async fn recent_reads(
     let mut reads = BTreeMap::from_iter(flags.iter().map(empty));
     for (series, by_end) in &gathered.summary.buckets {
         if let Some(counts) = reads.get_mut(&series.flag)
-            && !series.result.is_about_attribute()
+            && !series.result.is_beside_read()
         {
             add_buckets(counts, by_end, from_ms, step);
         }
@@ -217,7 +228,9 @@ async fn changes_since(
         .collect())
 }
 
-/// The mistakes of the last hour that no edit of the flag can have fixed, the most frequent first, and how many there are.
+/// The mistakes of the last hour that no edit of the flag can have fixed, and how many there are.
+///
+/// A missing attribute is often optional, and one segment repeats it for many flags. So those come last, once for each service.
 pub(super) fn mistakes(
     view: &Machine,
     environment: &EnvironmentKey,
@@ -254,11 +267,30 @@ pub(super) fn mistakes(
         });
         found.extend(recent.map(|(service, total)| (series, service, total)));
     }
-    found.sort_by_key(|(.., total)| std::cmp::Reverse(total.count));
-    let listed = found
+    found.sort_by_key(|(.., total)| Reverse(total.count));
+    let mut joined = Vec::<(&Series, &String, Total, usize)>::new();
+    let mut positions = BTreeMap::new();
+    for (series, service, total) in found {
+        if series.result == ReadResult::MissingAttribute {
+            let at = *positions
+                .entry((service, &series.name))
+                .or_insert(joined.len());
+            if let Some((.., sum, other_flags)) = joined.get_mut(at) {
+                sum.add(*total);
+                *other_flags += 1;
+                continue;
+            }
+        }
+        joined.push((series, service, *total, 0));
+    }
+    joined.sort_by_key(|(series, _, total, _)| {
+        let is_missing = series.result == ReadResult::MissingAttribute;
+        (is_missing, Reverse(total.count))
+    });
+    let listed = joined
         .iter()
         .take(MISTAKES_MAX)
-        .map(|(series, service, total)| {
+        .map(|(series, service, total, other_flags)| {
             let exists = view.object(&ObjectId::flag(series.flag.as_str())).is_some();
             build!(api::Mistake {
                 flag: series.flag.clone(),
@@ -269,10 +301,11 @@ pub(super) fn mistakes(
                 } else {
                     nearest(view, &series.flag)
                 },
+                other_flags: (*other_flags > 0).then_some(*other_flags),
                 reads: reader(service, series, total)
             })
         });
-    (listed.collect(), found.len())
+    (listed.collect(), joined.len())
 }
 
 /// The key that differs least, if that is about one letter in four or less.
@@ -310,6 +343,10 @@ pub(crate) async fn prometheus(call: Call) -> Result<Answer, Problem> {
             for (service, totals) in &ledger.totals {
                 for (position, total) in totals {
                     let series = &ledger.series[*position as usize];
+                    // Existing queries that sum this metric would count each boolean read twice.
+                    if series.result == ReadResult::CallerDefault {
+                        continue;
+                    }
                     let [service, flag, name] =
                         [service, &series.flag, &series.name].map(|text| label(text));
                     let result = series.result.as_str();

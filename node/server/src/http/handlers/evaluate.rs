@@ -40,7 +40,7 @@ use crate::http::framework::route::Permission;
 use crate::http::framework::{json, parse};
 use crate::plane::DataPlane;
 
-/// Set to `false`, it suppresses the exposure of an evaluation.
+/// Set to `false`, it suppresses the exposure of an evaluation. With `assigned`, a bulk evaluation records those of experiments.
 pub(crate) const RECORD: &str = "Pennon-Record";
 /// Set to `true`, it marks an evaluation as a test, which does not count as use of the flag.
 pub(crate) const TRIAL: &str = "Pennon-Trial";
@@ -132,6 +132,7 @@ async fn explain_earlier(call: Call, policy: ObjectId, time_ms: u64) -> Result<A
             subject: &subject.at(time_ms),
             freshness: Freshness::Fresh,
             recorder: None,
+            records_assigned: false,
             is_visible: &|_| true,
         };
         let mut explanation = explained(&caller, &asked, &flag, ignored);
@@ -214,6 +215,8 @@ pub(super) struct Asked<'a> {
     pub(super) subject: &'a Subject,
     pub(super) freshness: Freshness,
     recorder: Option<&'a Recorder>,
+    /// Whether a bulk evaluation records exposures too.
+    records_assigned: bool,
     /// Whether the caller may evaluate a flag.
     is_visible: &'a dyn Fn(&str) -> bool,
 }
@@ -229,8 +232,13 @@ impl<'a> Asked<'a> {
         self.snapshot.decide(flag, subject)
     }
 
-    pub(super) fn evaluate(&self, flag: &str) -> Evaluation<'a> {
-        self.snapshot.answer(self.decide(flag))
+    /// Evaluates a flag of a bulk evaluation. No one knows whether the caller will read it, so only an assignment to an
+    /// experiment is recorded, and only on request.
+    pub(super) fn assign(&self, caller: &Caller, flag: &FlagKey) -> Evaluation<'a> {
+        self.serve(caller, flag, |found| {
+            let is_served = self.freshness == Freshness::Fresh || found.on_stale == OnStale::Serve;
+            self.records_assigned && is_served && found.experiment.is_some()
+        })
     }
 
     /// The metadata of an evaluated flag. No browser gets it. (I12)
@@ -358,12 +366,21 @@ pub(super) async fn decided<T: Send + 'static>(
     let read = read::environment(call, consistency, None).await?;
     let (decided, freshness) = (read.decided, freshness(call, &read)?);
     let plane = call.plane()?.clone();
-    let switch = |name, default| {
-        let value = call.header(name)?.map_or(Ok(default), str::parse);
-        value.map_err(|_| Problem::in_header(name, "must be true or false"))
+    let is_trial = call.header(TRIAL)?.map_or(Ok(false), str::parse);
+    let is_trial = is_trial.map_err(|_| Problem::in_header(TRIAL, "must be true or false"))?;
+    let (records, records_assigned) = match call.header(RECORD)? {
+        None => (!is_trial, false),
+        Some("true") => (true, false),
+        Some("false") => (false, false),
+        // A provider sends its headers with every request, so a single flag takes this too.
+        Some("assigned") => (!is_trial, true),
+        Some(_) => {
+            return Err(Problem::in_header(
+                RECORD,
+                "must be true, false or assigned",
+            ));
+        }
     };
-    let is_trial = switch(TRIAL, false)?;
-    let records = switch(RECORD, !is_trial)?;
     if subject.attribute(NOW).is_some() && !call.caller.may_see_rules() {
         return Err(Problem::forbidden(format!(
             "a browser token cannot set {NOW}"
@@ -397,6 +414,7 @@ pub(super) async fn decided<T: Send + 'static>(
             view: &read.view,
             subject: &subject,
             recorder: records.then_some(&plane.recorder),
+            records_assigned,
             is_visible: &|flag| {
                 was_visible(flag) && stays_visible.as_ref().is_none_or(|is| is(flag))
             },
@@ -442,9 +460,9 @@ fn page(
         freshness,
         ..
     } = asked;
-    let keys = snapshot.flags().map(FlagKey::as_str);
-    let keys = keys.skip_while(|key| after.is_some_and(|after| *key <= after));
-    let decided = keys.map(|key| (key, asked.evaluate(key)));
+    let keys = snapshot.flags();
+    let keys = keys.skip_while(|key| after.is_some_and(|after| key.as_str() <= after));
+    let decided = keys.map(|key| (key.as_str(), asked.assign(caller, key)));
     // Of the flags that are there, only archived ones are not found.
     let mut rest = decided.filter(|(_, evaluation)| evaluation.reason != Reason::FlagNotFound);
     let items: Vec<_> = rest

@@ -1,19 +1,20 @@
 //! The one list of what is wrong. It needs no leader, and a check that takes too long is reported as unknown.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_client::api::{self, Finding};
 use pennon_editing::findings::{self, Severity, clients};
-use pennon_editing::stored;
+use pennon_editing::{removals, stored};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_fleet::exits::BASELINE_MS;
 use pennon_fleet::roster::Census;
 use pennon_fleet::usage::Selection;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
-use pennon_raft_store::values::{PendingChange, Predecessor, StoredValue};
+use pennon_raft_store::values::{PendingChange, PendingState, Predecessor, StoredValue};
 
 use super::{agenda, counts, receipts, roster, webhooks};
 use crate::core::Core;
@@ -56,7 +57,17 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         view,
         deadline,
     };
-    let (environments, restarts, policies, events, experiments, releases, recovery, webhooks) = tokio::join!(
+    let (
+        environments,
+        restarts,
+        deployments,
+        policies,
+        events,
+        experiments,
+        releases,
+        recovery,
+        webhooks,
+    ) = tokio::join!(
         join_all(
             checks
                 .environments
@@ -64,6 +75,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
                 .map(|key| checks.environment(key))
         ),
         checks.run("restarts", checks.restarts()),
+        checks.run("deployments", checks.deployments()),
         checks.run("policies", checks.policies()),
         checks.run("events", checks.events()),
         checks.run("experiments", checks.experiments()),
@@ -74,6 +86,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let mut items = [
         environments.concat(),
         restarts,
+        deployments,
         policies,
         events,
         experiments,
@@ -163,7 +176,11 @@ impl Checks<'_> {
                 let selection = Selection::since(now_ms.saturating_sub(MISTAKES_PERIOD_MS));
                 let usage = core.usage.gather(key, selection, PEERS_MAX).await;
                 let (mistakes, total) = counts::mistakes(view, key, &usage.summary, now_ms);
-                Ok(clients::mistakes(name, &mistakes, total).collect())
+                let mut found = Vec::from_iter(clients::mistakes(name, &mistakes, total));
+                let mut differing = usage.summary.differing_defaults();
+                differing.retain(|flag, _| removals::is_served(view, key, flag));
+                found.extend(clients::differing_defaults(name, &differing));
+                Ok(found)
             }),
         );
         let mut all = [delivery, absent, mistakes].concat();
@@ -191,6 +208,45 @@ impl Checks<'_> {
             }
         }
         found.extend(too_many_exits(&census));
+        Ok(found)
+    }
+
+    /// Names the flags that waited for a deployment, and are served to an older program by now.
+    async fn deployments(&self) -> Checked {
+        let mut latest = BTreeMap::new();
+        for (id, object) in self.view.objects(Kind::Pending, None, None) {
+            // Few changes have the field, and parsing all would double the cost of the check of releases.
+            if !object.value.contains(r#""once":"#) {
+                continue;
+            }
+            let change: PendingChange = parsed(id, &object.value)?;
+            let is_served = change.state == PendingState::Applied || change.state.is_open();
+            if let (Some(deployment), Some(policy)) = (&change.once, change.objects().next())
+                && let Some(started) = change.started().filter(|_| is_served)
+            {
+                let known = latest.entry((policy, deployment.service.clone()));
+                let known = known.or_insert((started, deployment.clone()));
+                if started > known.0 {
+                    *known = (started, deployment.clone());
+                }
+            }
+        }
+        if latest.is_empty() {
+            return Ok(Vec::new());
+        }
+        let census = self.core.roster.read().await;
+        let mut found = Vec::new();
+        for ((policy, _), (_, deployment)) in latest {
+            let is_on = stored::policy(&self.view, &policy).is_some_and(|one| one.enabled);
+            if let Some(environment) = policy.environment().filter(|key| self.covers(key.as_str()))
+                && is_on
+                && removals::is_served(&self.view, environment, policy.key())
+                && let Some(names) = census.not_deployed(environment, &deployment)
+            {
+                let name = environment.as_str();
+                found.push(clients::returned(name, policy.key(), &deployment, &names));
+            }
+        }
         Ok(found)
     }
 

@@ -5,12 +5,14 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use futures_util::future::join_all;
 use pennon_client::api;
 use pennon_editing::present::words;
 use pennon_editing::visibility;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, TokenKind};
 use pennon_fleet::roster::Client;
+use pennon_fleet::usage::readers;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
@@ -213,6 +215,9 @@ async fn affected_clients(
     let mut warnings = Vec::new();
     for object in affecting {
         let key = object.key();
+        if object.kind() == Kind::Flag {
+            warnings.extend(page_fallbacks(call, view, key).await?);
+        }
         let is_affected = |client: &&Client| match object.kind() {
             Kind::Environment => client.environment().as_str() == key && !client.is_relay,
             Kind::Token => client.profile().credential.token_id() == Some(key),
@@ -256,6 +261,26 @@ async fn affected_clients(
         });
     }
     Ok(warnings)
+}
+
+/// Says what pages get in each environment once a flag is hidden from them.
+async fn page_fallbacks(
+    call: &Call,
+    view: &MachineView,
+    flag: &str,
+) -> Result<Vec<Warning>, Problem> {
+    let usage = &call.core()?.usage;
+    let visible = view.environments().filter(|key| {
+        let environment = ObjectId::environment_object(key.shared());
+        call.caller.may_see(&environment) // I12
+    });
+    let found = visible.map(async |environment| {
+        let fallbacks = readers::page_fallbacks(usage, view, environment, flag).await?;
+        let text = format!("without {flag} in {environment}, {fallbacks}");
+        Some(Code::HiddenFromBrowsers.warning(text))
+    });
+    let found = join_all(Vec::from_iter(found)).await;
+    Ok(Vec::from_iter(found.into_iter().flatten()))
 }
 
 /// Whether a definition hides a flag that browsers can see.

@@ -1,7 +1,8 @@
 //! The OpenFeature Remote Evaluation Protocol (OFREP 0.3): evaluation for the SDKs of other languages.
 //!
 //! The protocol knows no environments, so a provider is given `…/v1/environments/production` as its base URL; one that
-//! does not keep the path of that sends the header `Pennon-Environment`. Who may ask and what is decided
+//! does not keep the path of that needs a token of one environment, or the header `Pennon-Environment`.
+//! Who may ask and what is decided
 //! are as for every other evaluation (I5, I7, I12).
 //!
 //! A provider falls back to the default in the code when it is told an error, so here a flag that is not there is one. What goes
@@ -91,7 +92,7 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     let disabled_as_static = wants_static(&call);
     let decide = move |asked: Asked<'_>, ignored: Option<String>| {
         let flags = asked.snapshot.flags().filter_map(|flag| {
-            let evaluation = asked.evaluate(flag.as_str());
+            let evaluation = asked.assign(&caller, flag);
             let as_float = asked.snapshot.has_float_variant(flag.as_str());
             // Of the flags that are there, only archived ones are not found.
             (evaluation.reason != Reason::FlagNotFound).then(|| {

@@ -11,6 +11,7 @@ use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Code, Decision, EnvironmentKey, Exposure, Fault, NOW, Snapshot, Subject};
 use pennon_events::exposures::names;
+use pennon_fleet::usage::default_series;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::values::deserialize_with_pointer;
@@ -258,8 +259,12 @@ fn count(
             _ => return None,
         };
         let flag = entry.flag;
-        Some((Series { flag, result, name }, entry.count))
+        let series = Series { flag, result, name };
+        let default = default_series(&view, &series.convert(), entry.default);
+        let default = default.map(|beside| (beside.convert(), entry.count));
+        Some([Some((series, entry.count)), default])
     });
+    let series = series.flatten().flatten();
     let service = evaluate::note_caller(call, plane, environment);
     plane
         .usage

@@ -18,8 +18,8 @@ use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::MachineView;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
-    AppliedFile, Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
-    Shortcut, StoredValue, unreadable_range,
+    AppliedFile, Author, Deployment, PendingAction, PendingChange, PendingOp, PendingState,
+    PendingWrite, Ramp, Shortcut, StoredValue, unreadable_range,
 };
 use serde_json::Value;
 
@@ -30,6 +30,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
+use crate::releases::deployments;
 use crate::releases::guard::{self, GuardVerdict};
 
 /// How far in the past a scheduled time may be, for clocks that differ.
@@ -39,7 +40,9 @@ const STEP_WAIT: Duration = Duration::from_secs(2);
 
 /// Whether the request asks for a pending change instead of a write.
 pub(super) fn is_deferred(call: &Call) -> bool {
-    call.param("at").is_some() || call.param("approval") == Some("request")
+    call.param("at").is_some()
+        || call.param("once").is_some()
+        || call.param("approval") == Some("request")
 }
 
 /// Schedules a change set in which some policies were edited as they will be by then.
@@ -82,9 +85,10 @@ pub(super) async fn respond(
     call: &Call,
     writes: Vec<RequestedWrite>,
     in_list: bool,
-    notes: Vec<Warning>,
+    mut notes: Vec<Warning>,
     status: StatusCode,
 ) -> Result<Answer, Problem> {
+    notes.extend(deployment_notes(call, &writes).await?);
     if call.is_dry_run() {
         let request = Request::new(writes, write::origin(call)?);
         return preview::dry_run(call, request, in_list, notes).await;
@@ -284,6 +288,54 @@ pub(super) fn future_ms(call: &Call, text: &str) -> Result<u64, Problem> {
     Ok(at_ms)
 }
 
+/// The deployment in the parameter `once`, unless no node could ever see it complete.
+async fn awaited_deployment(call: &Call) -> Result<Option<Deployment>, Problem> {
+    let Some(text) = call.param("once") else {
+        return Ok(None);
+    };
+    if call.param("at").is_some() {
+        let why = "a change waits for a time or for a deployment; choose one";
+        return Err(Problem::parameter("once", why));
+    }
+    let deployment = text.parse::<Deployment>();
+    let deployment = deployment.map_err(|why| Problem::parameter("once", why.to_string()))?;
+    let census = call.core()?.roster.read().await;
+    if let Some(why) = census.without_processes(&call.environment()?, &deployment.service) {
+        let why = format!(
+            "{why}; give those a service name of their own, or enable the flag after the deployment"
+        );
+        return Err(Problem::parameter("once", why));
+    }
+    Ok(Some(deployment))
+}
+
+/// Says what a new change that waits for a deployment finds today.
+async fn deployment_notes(call: &Call, writes: &[RequestedWrite]) -> Result<Vec<Warning>, Problem> {
+    let created = writes.iter().find_map(|write| match &write.operation {
+        Operation::Pending(action) => match &**action {
+            PendingAction::Create(change) if change.once.is_some() => Some(change),
+            _ => None,
+        },
+        _ => None,
+    });
+    let Some(change) = created else {
+        return Ok(Vec::new());
+    };
+    let core = call.core()?;
+    let status = deployments::status(&core.roster.read_cached(), change);
+    let mut notes = Vec::from_iter(status.map(|text| Code::Note.warning(text)));
+    let view = core.view();
+    for policy in change.objects().filter(|_| change.rollout.is_none()) {
+        if stored::policy(&view, &policy).is_some_and(|one| one.enabled) {
+            notes.push(Code::Rollout.warning(format!(
+                "{} is on already, so older clients get it now; to hold it back, disable it first",
+                policy.key()
+            )));
+        }
+    }
+    Ok(notes)
+}
+
 /// Adds the creation of a pending change to its preconditions.
 async fn creation(
     call: &Call,
@@ -297,6 +349,7 @@ async fn creation(
         ));
     }
     change.at_ms = scheduled_ms(call)?;
+    change.once = awaited_deployment(call).await?;
     let author = author(call)?;
     let origin = write::origin(call)?;
     change.reason = origin.reason.as_deref().map(Into::into);
@@ -353,6 +406,7 @@ async fn commit(
             change.state == PendingState::Active
                 && change.step == 0
                 && change.held.is_none()
+                && !change.awaits_deployment()
                 && change.due_ms <= now_ms + 100
         })
     };
@@ -567,7 +621,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
 
 pub(crate) async fn guards(call: Call) -> Result<Answer, Problem> {
     let (read, object, _, change) = find::<PendingChange>(&call).await?;
-    let readings = match change.state.is_open() {
+    let readings = match change.state.is_open() && !change.awaits_deployment() {
         true => {
             guard::read(
                 call.core()?,
@@ -588,8 +642,13 @@ pub(crate) async fn guards(call: Call) -> Result<Answer, Problem> {
             gauge: reading.gauge
         })
     });
+    let mut deployment = None;
+    if change.required_deployment().is_some() {
+        deployment = deployments::status(&call.core()?.roster.read().await, &change);
+    }
     let body = build!(api::GuardStatuses {
-        items: items.collect()
+        items: items.collect(),
+        deployment
     });
     Ok(Answer::json(read.decided, json::text(&body)))
 }

@@ -385,6 +385,11 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
     let caller = call.caller.clone();
     let history = call.core()?.history_reader();
     let (decided, now_ms) = (read.decided, call.core()?.replica.clock.unix_ms());
+    let mut unfinished = read.view.unfinished();
+    let has_deployments = unfinished.any(|(_, change)| change.required_deployment().is_some());
+    drop(unfinished);
+    let roster = &call.core()?.roster;
+    let census = has_deployments.then(|| roster.read_cached());
     let text = call.core()?.compute(move || {
         let items = request.flags.iter().filter_map(|key| {
             let object = ObjectId::policy(read.key.clone(), key.as_str());
@@ -392,6 +397,15 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
             let mut item = present::flag::describe(&read.view, &caller, &object, detailed, now_ms)?;
             (item.created_at, item.created_by) = objects::creation(&read.view, key);
             item.reads = reads.remove(key);
+            for activity in item.activity.iter_mut().filter(|one| one.reason.is_none()) {
+                let change = activity
+                    .pending
+                    .as_ref()
+                    .and_then(|key| read.view.pending(key));
+                if let (Some(census), Some(change)) = (&census, change) {
+                    activity.reason = crate::releases::deployments::status(census, change);
+                }
+            }
             item.mentions = (request.mentions.as_ref())
                 .map(|value| pennon_editing::search::places(&read.view, &object, value));
             // If the history cannot be read, saving a draft reports that.

@@ -34,6 +34,7 @@ use crate::http::framework::route::WAIT_MAX;
 
 /// Laggards named in one answer at most.
 const NAMED_MAX: usize = 1_000;
+const REMOTE_SERVICES_MAX: usize = 100;
 
 /// How long who looks waits for clients to say what they have. They tell of a change by themselves
 /// only within a heartbeat, so that they do not all do so at once.
@@ -432,6 +433,11 @@ async fn shown(
     let polled = have_it().filter(|one| one.state == ClientState::Polling);
     let relays = have_it().filter(|one| one.is_relay && one.state.is_live());
     let relays = BTreeSet::from_iter(relays.map(|one| one.session.run));
+    let remote = census
+        .clients()
+        .filter(|one| one.state == ClientState::Remote && environments.contains(one.environment()));
+    let remote = BTreeSet::from_iter(remote.map(|one| one.service().into_owned()));
+    let remote = Vec::from_iter(remote.into_iter().take(REMOTE_SERVICES_MAX));
     let mut absent = absences.counts;
     for client in absences.clients.into_iter().take(NAMED_MAX) {
         let mut status = roster::shown(&view, client, version);
@@ -462,6 +468,7 @@ async fn shown(
         nodes,
         polled: Some(polled.count() as u64).filter(|count| *count > 0),
         relays: Some(relays.len() as u64).filter(|count| *count > 0),
+        remote_services: (!remote.is_empty()).then_some(remote),
         to_all: Some(to_all),
         settled_in_ms: Some(delivery.settled_ms),
         absent: Some(absent).filter(|absent| *absent != Default::default())

@@ -29,6 +29,7 @@ pub(super) fn shown(view: &Machine, client: &Client, changed_at: Version) -> api
         service,
         host,
         reports_counts,
+        service_version,
     } = client.profile();
     let (token, token_name) = match credential {
         Credential::Token { id, name } => (Some(id.clone()), name.clone()),
@@ -51,6 +52,7 @@ pub(super) fn shown(view: &Machine, client: &Client, changed_at: Version) -> api
         environment: Some(client.environment().to_string()),
         last_seen_at: (client.state != ClientState::Streaming).then(|| time(client.seen_ms)),
         service: service.clone(),
+        service_version: service_version.clone(),
         host: host.clone().filter(|_| client.state.is_live()),
         language: library.map(|(language, _)| language.into()),
         library_version: library.map(|(_, version)| version.into()),

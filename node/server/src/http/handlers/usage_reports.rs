@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_fleet::usage::{BulkScope, ReadOrigin, shortened_str};
+use pennon_fleet::usage::{BulkScope, ReadOrigin, default_series, shortened_str};
 use pennon_fleet::usage_ledger::{ReadCount, ReadResult, Series};
 use serde::Deserialize;
 
@@ -32,6 +32,7 @@ struct BorrowedCount<'a> {
     flag: &'a str,
     result: &'a str,
     name: Option<&'a str>,
+    default: Option<bool>,
     count: u64,
 }
 
@@ -51,6 +52,7 @@ impl<'a> BorrowedReport<'a> {
             flag: &entry.flag,
             result: &entry.result,
             name: entry.name.as_deref(),
+            default: entry.default,
             count: entry.count,
         });
         Ok(Self {
@@ -122,9 +124,16 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     plane.usage.note(&read.key, &report.flags);
     let lost = report.lost.filter(|count| *count > 0);
     let lost = lost.map(|count| (Series::without_flag(ReadResult::Lost), count));
-    let entries = report.counts.unwrap_or_default().into_iter();
     let bulk_scope = BulkScope::of(&call.caller).name();
-    let mut counts = Vec::from_iter(entries.map(|entry| entry.reads(&bulk_scope)));
+    let mut counts = Vec::new();
+    for entry in report.counts.unwrap_or_default() {
+        let default = entry.default;
+        let (series, count) = entry.reads(&bulk_scope);
+        counts.push((series, count));
+        if let Some(beside) = default_series(&read.view, &series, default) {
+            counts.push((beside, count));
+        }
+    }
     counts.extend(lost);
     let service = profile.service_name().into_owned();
     plane.usage.count_borrowed(

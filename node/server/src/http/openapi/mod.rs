@@ -187,6 +187,10 @@ fn parameters(route: &Route) -> Vec<Value> {
         let about = "Set to true to record no exposure, and not to count the flag as used.";
         header(TRIAL, false, about.into());
     }
+    if route.permission == Permission::Evaluate && route.path.ends_with("/evaluate/flags") {
+        let about = "Set to assigned to record an exposure to each running experiment.";
+        header(RECORD, false, about.into());
+    }
     if route.permission == Permission::Stream {
         header(
             "Pennon-Usage",

@@ -70,12 +70,15 @@ static OTHER_ROUTES: &[Route] = &[
             |call| Box::pin(audit::list(call)),
         )
     },
-    switch(
-        ops::EnableFlag::SPEC,
-        "Enable a flag. Idempotent. A missing policy is created: it serves the other variant of a \
-         two-variant flag, otherwise the off variant.",
-        |call| Box::pin(objects::set_enabled(call, true)),
-    ),
+    Route {
+        query: &[WRITE, ONCE, DRY_RUN, LIVE],
+        ..switch(
+            ops::EnableFlag::SPEC,
+            "Enable a flag. Idempotent. A missing policy is created: it serves the other variant of a \
+             two-variant flag, otherwise the off variant.",
+            |call| Box::pin(objects::set_enabled(call, true)),
+        )
+    },
     Route {
         conditions: Conditions::WriteInBody,
         ..switch(

@@ -270,6 +270,13 @@ pub(super) const NEW_TIME: &[Param] = &[param(
     "The new time, in RFC 3339. Required.",
 )];
 
+pub(super) const ONCE: &[Param] = &[param(
+    "once",
+    ParamKind::Text { max: 300 },
+    "Store the write as a pending change that is due once every client of a service runs a version \
+     of its program, such as `shop >= 2.4`.",
+)];
+
 pub(super) const APPROVAL_OVERRIDE: &[Param] = &[param(
     "approval",
     ParamKind::Word(&["override"]),

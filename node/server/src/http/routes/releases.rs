@@ -5,7 +5,8 @@ use pennon_editing::kinds::KindSpec;
 use pennon_raft_store::command::Kind;
 
 use super::params::{
-    ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, FINDINGS, FUTURE, NEW_TIME, READ, REVIEWED,
+    ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, FINDINGS, FUTURE, LIVE, NEW_TIME, ONCE, READ,
+    REVIEWED, WRITE,
 };
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
@@ -44,6 +45,7 @@ pub(super) fn routes() -> [Route; 18] {
     [
         Route {
             tag: "pending-changes",
+            query: &[WRITE, ONCE, DRY_RUN, LIVE],
             ..switch(
                 ops::StartRollout::SPEC,
                 "Roll out a variant in steps, optionally with a guard. It enables the flag.",

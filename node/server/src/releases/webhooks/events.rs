@@ -354,6 +354,8 @@ fn transitions(view: &Machine, entry: &Entry, webhook: &Webhook) -> Vec<Option<E
                     let due = change
                         .at_ms
                         .map(|at_ms| format!("Due at {}", minute(at_ms)));
+                    let once = change.once.as_ref();
+                    let due = due.or(once.map(|deployment| format!("Due once {deployment}")));
                     due.into_iter().chain(proposed(view, &change)).collect()
                 }
                 _ => Vec::new(),
