@@ -369,6 +369,42 @@ def test_a_process_that_ends_by_itself_says_goodbye(node: Node, language: str) -
     assert (headers["Pennon-Service"], headers["Pennon-Host"]) == ("shop", "web%201")
 
 
+VERSION_PROGRAMS = {
+    "python": """import json, os, pennon
+pennon.Client(os.environ["URL"], environment="production", polling="only",
+    service_version=json.loads(os.environ["OPTION"]))""",
+    "node": """require('pennon').Client.connect(process.env.URL, { environment: 'production',
+        polling: 'only', serviceVersion: JSON.parse(process.env.OPTION) ?? undefined })""",
+    "edge": """const flags = new (require('pennon/edge').EdgeClient)(process.env.URL, { environment: 'production',
+        pollTimeoutMs: 60000, serviceVersion: JSON.parse(process.env.OPTION) ?? undefined });
+        flags.refresh().then(() => (flags.isEnabled('switch', 'ada'), flags.flush(60000)))""",
+}
+
+
+@pytest.mark.parametrize("runtime", VERSION_PROGRAMS)
+@pytest.mark.parametrize(
+    ("option", "attributes", "header"),
+    [
+        ("2.4 beta", "service.version=1", "2.4%20beta"),
+        (None, "a=b, service.version = 2.4%2Bc ,d=e", "2.4%2Bc"),
+        ("", "service.version=1", "1"),
+        (None, "service.version=", None),
+        (None, "", None),
+    ],
+)
+def test_the_service_version_comes_from_the_option_or_from_opentelemetry(
+    node: Node, runtime: str, option: str | None, attributes: str, header: str | None
+) -> None:
+    env = os.environ | {
+        "URL": f"{node.url}/app",
+        "OPTION": json.dumps(option),
+        "OTEL_RESOURCE_ATTRIBUTES": attributes,
+    }
+    command = [sys.executable, "-c"] if runtime == "python" else ["node", "-e"]
+    run(*command, VERSION_PROGRAMS[runtime], env=env, cwd=WORK)
+    assert node.reports["app"][-1]["headers"]["Pennon-Service-Version"] == header
+
+
 def test_a_forked_child_reports_only_for_itself(node: Node) -> None:
     body = """
 for _ in range(5):
