@@ -27,7 +27,7 @@ type browserFlag struct {
 // element. Pass "" for a token without an application. The result is "null" until a node has said which flags a browser
 // may see. It records no exposures and counts no reads, because the page reports its own.
 func (f *Flags) BrowserFlags(subject Subject, application string) string {
-	held := f.held.Load()
+	held := f.load()
 	current := f.currentIfStalePin(held)
 	now := nowAtLatest()
 	if held == nil || !held.IsFresh(now) {
@@ -53,7 +53,7 @@ func (f *Flags) BrowserFlags(subject Subject, application string) string {
 		if node == nil || source.Visibility == nil || !source.Visibility.Shows(node.Name(), application) {
 			return
 		}
-		decision, _ := node.Evaluate(eval.Subject(subject), f.shared.EnvWithoutHost(), nil)
+		decision, _ := node.Evaluate(subject.evaluated(), f.shared.EnvWithoutHost(), nil)
 		if decision.Variant != nil {
 			flags = append(flags, f.browserFlag(node, decision, source.IsFresh(now)))
 		}

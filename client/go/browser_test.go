@@ -105,7 +105,7 @@ func TestBrowserFlagsHaveNoHostAndAreNotCounted(t *testing.T) {
 	go c.Close()
 	report := node.next("usage")
 	report.reply(http.StatusOK, nil)
-	expect(t, kit.Decode[usageReport](t, report.body), usageReport{[]string{}, []usageEntry{{"f", "variant", "on", 1}}, 0, true})
+	expect(t, kit.Decode[usageReport](t, report.body), usageReport{[]string{}, []usageEntry{{"f", "variant", "on", 1, new(bool)}}, 0, true})
 }
 
 func TestVisibilityIsPublishedWithTheNextMessageOfItsConnection(t *testing.T) {

@@ -11,11 +11,13 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pennon/internal/clock"
 	"pennon/internal/host"
 	"pennon/internal/live"
+	"pennon/internal/session"
 )
 
 const (
@@ -37,6 +39,7 @@ var (
 type Client struct {
 	Flags
 
+	held        *atomic.Pointer[session.Held]
 	environment string
 	endpoints   int
 	driver      *live.Driver // nil in a test client
@@ -47,9 +50,8 @@ type Client struct {
 }
 
 func newClient(shared *live.Shared, policy StalePolicy, exposures Exposures) *Client {
-	c := &Client{Flags: Flags{
+	c := &Client{held: &shared.Held, Flags: Flags{
 		shared:         shared,
-		held:           &shared.Held,
 		defaultIfStale: policy == ReturnDefault,
 		recordsDue:     exposures == ExposuresAutomatic,
 		recordsAny:     exposures != ExposuresOff,
@@ -148,22 +150,33 @@ func (c *Client) WaitUntilFresh(ctx context.Context) error {
 
 // Track records an outcome for experiments. An invalid one counts as dropped.
 func (c *Client) Track(metric, subjectKey string) {
-	c.shared.Recorder.Track(metric, host.Valid(subjectKey), nil, nil)
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), "", nil, nil)
 }
 
 // TrackValue records an outcome with a value, such as revenue.
 func (c *Client) TrackValue(metric, subjectKey string, value float64) {
-	c.shared.Recorder.Track(metric, host.Valid(subjectKey), &value, nil)
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), "", &value, nil)
 }
 
 // TrackWith is Track with attributes. Only those that a metric's filter or an experiment's unit names are sent.
 func (c *Client) TrackWith(metric, subjectKey string, attributes map[string]any) {
-	c.shared.Recorder.Track(metric, host.Valid(subjectKey), nil, attributes)
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), "", nil, attributes)
 }
 
 // TrackValueWith is TrackValue with attributes.
 func (c *Client) TrackValueWith(metric, subjectKey string, value float64, attributes map[string]any) {
-	c.shared.Recorder.Track(metric, host.Valid(subjectKey), &value, attributes)
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), "", &value, attributes)
+}
+
+// TrackOnce is TrackWith for an outcome that has an id, such as an order's. It counts once for each metric, even if
+// several processes or a web page track it. An empty id is no id. The attributes may be nil.
+func (c *Client) TrackOnce(metric, subjectKey, id string, attributes map[string]any) {
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), id, nil, attributes)
+}
+
+// TrackValueOnce is TrackOnce with a value.
+func (c *Client) TrackValueOnce(metric, subjectKey, id string, value float64, attributes map[string]any) {
+	c.shared.Recorder.Track(metric, host.Valid(subjectKey), id, &value, attributes)
 }
 
 // Flush blocks until the events recorded so far are sent, or the context ends. It returns how many events were dropped

@@ -3,6 +3,7 @@ package pennon
 import (
 	"cmp"
 	"crypto/tls"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -70,6 +71,9 @@ type Config struct {
 	ClientID string
 	// Service names this program in usage reports. The default is OTEL_SERVICE_NAME, or else the executable's name.
 	Service string
+	// ServiceVersion is this program's version, which changes such as `flag enable --once` wait for. The default is
+	// service.version in OTEL_RESOURCE_ATTRIBUTES.
+	ServiceVersion string
 	// Host is the attribute $host, and names this machine in the list of clients. The default is PENNON_HOST, or else the host name.
 	Host string
 	// OnDemand marks a process that can be frozen or discarded without notice, such as a serverless function. Nodes do not
@@ -134,6 +138,32 @@ func listVariable(name string) []string {
 	return strings.FieldsFunc(variable(name), func(r rune) bool { return r == ',' })
 }
 
+// resourceAttribute returns the last value of a key in OTEL_RESOURCE_ATTRIBUTES, or "".
+func resourceAttribute(key string) (value string) {
+	for _, pair := range listVariable("OTEL_RESOURCE_ATTRIBUTES") {
+		if name, encoded, ok := strings.Cut(pair, "="); ok && strings.TrimSpace(name) == key {
+			value = percentDecode(strings.TrimSpace(encoded))
+		}
+	}
+	return value
+}
+
+// percentDecode keeps a % that starts no escape, which url.PathUnescape rejects.
+func percentDecode(text string) string {
+	var decoded []byte
+	for i := 0; i < len(text); i++ {
+		if text[i] == '%' && i+2 < len(text) {
+			if escaped, err := hex.DecodeString(text[i+1 : i+3]); err == nil {
+				decoded = append(decoded, escaped...)
+				i += 2
+				continue
+			}
+		}
+		decoded = append(decoded, text[i])
+	}
+	return string(decoded)
+}
+
 func programName() string {
 	if len(os.Args) == 0 {
 		return "go"
@@ -149,6 +179,7 @@ func (c *Config) setDefaults() {
 	c.Logger = cmp.Or(c.Logger, slog.Default()).With("component", "pennon", "environment", c.Environment)
 	hostName, _ := os.Hostname() // Neither the host nor the id needs to be unique.
 	c.Service = cmp.Or(c.Service, variable("OTEL_SERVICE_NAME"), programName())
+	c.ServiceVersion = cmp.Or(strings.TrimSpace(c.ServiceVersion), resourceAttribute("service.version"))
 	c.Host = cmp.Or(c.Host, variable("PENNON_HOST"), hostName)
 	if c.ClientID == "" {
 		c.ClientID = fmt.Sprintf("%.200s-%d-%04x", cmp.Or(hostName, "unknown"), os.Getpid(), rand.N(1<<16))
@@ -198,6 +229,7 @@ func (c *Config) settings() (s live.Settings, err error) {
 	}
 	s.Environment, s.Application, s.ClientID, s.StalenessMax = c.Environment, c.Application, c.ClientID, c.StalenessMax
 	s.Service, s.Host, s.OnDemand = c.Service, c.Host, c.OnDemand
+	s.ServiceVersion = c.ServiceVersion
 	s.DisableLiveReview = c.DisableLiveReview
 	s.Polling = map[Polling]session.Polling{PollingNever: session.PollingNever, PollingOnly: session.PollingOnly}[c.Polling]
 	for i, url := range slices.Concat(c.URLs, c.FallbackURLs) {

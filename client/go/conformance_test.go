@@ -22,7 +22,12 @@ type decision struct {
 // check compares the fields of the catalogue. An answer without config_version leaves that open.
 func (want decision) check(t *testing.T, c *Client) {
 	t.Helper()
-	d := c.Details(want.Flag, want.Subject)
+	want.compare(t, c.Details(want.Flag, want.Subject))
+	want.compare(t, c.For(want.Subject).Details(want.Flag))
+}
+
+func (want decision) compare(t *testing.T, d Details) {
+	t.Helper()
 	got := object{"flag": want.Flag, "enabled": d.Enabled, "variant": nil, "value": d.Value, "reason": d.Reason}
 	for name, text := range map[string]string{"variant": d.Variant, "rule_id": d.RuleID, "experiment": d.Experiment, "detail": d.Detail} {
 		if text != "" {

@@ -1,8 +1,8 @@
 package pennon
 
 import (
-	"maps"
 	"encoding/json"
+	"maps"
 	"math"
 	"time"
 
@@ -121,6 +121,34 @@ func (v Value) Int() (int64, bool) {
 		return int64(integer.Magnitude), true
 	}
 	return 0, false
+}
+
+func (v Value) boolOr(fallback bool) bool {
+	if value, ok := v.Bool(); ok {
+		return value
+	}
+	return fallback
+}
+
+func (v Value) intOr(fallback int64) int64 {
+	if value, ok := v.Int(); ok {
+		return value
+	}
+	return fallback
+}
+
+func (v Value) floatOr(fallback float64) float64 {
+	if value, ok := v.Float(); ok {
+		return value
+	}
+	return fallback
+}
+
+func (v Value) textOr(fallback string) string {
+	if value, ok := v.Text(); ok {
+		return value
+	}
+	return fallback
 }
 
 func (v Value) isBool() bool { return v.scalar().Kind == host.Boolean }

@@ -6,6 +6,7 @@ import (
 	"html/template"
 	"log"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -60,6 +61,49 @@ func TestTheManualsTestClient(t *testing.T) {
 	}
 	if exposures := flags.Exposures(); len(exposures) != 1 || exposures[0].SubjectKey != "ada" {
 		t.Errorf("exposures: %v", exposures)
+	}
+}
+
+func TestTheManualsRequest(t *testing.T) {
+	client := pennontest.New(t, map[string]any{"checkout.new-ui": true, "search.rows": 50})
+	flags := client.Client
+	user := flags.For(pennon.Subject{Key: "user-42", Attributes: map[string]any{"country": "DE"}})
+	if user.IsEnabled("checkout.new-ui") {
+		user.Track("checkout-started")
+	}
+	rows := user.Int("search.rows", 20)
+
+	if want := []pennontest.Outcome{{Metric: "checkout-started", SubjectKey: "user-42"}}; rows != 50 || !slices.Equal(client.Outcomes(), want) {
+		t.Errorf("%d rows, outcomes: %v", rows, client.Outcomes())
+	}
+}
+
+func TestTheManualsOutcomeWithAnID(t *testing.T) {
+	flags := pennontest.New(t, nil)
+	flags.TrackValueOnce("purchase", "user-42", "order-1001", 49.9, nil)
+
+	want := []pennontest.Outcome{{Metric: "purchase", SubjectKey: "user-42", Value: 49.9, HasValue: true, ID: "order-1001"}}
+	if !slices.Equal(flags.Outcomes(), want) {
+		t.Errorf("outcomes: %v", flags.Outcomes())
+	}
+}
+
+func checkoutIn(flags *pennon.Client, user, country string) string {
+	if flags.IsEnabled("checkout.new-ui", pennon.Subject{Key: user, Attributes: map[string]any{"country": country}}) {
+		return "new"
+	}
+	return "old"
+}
+
+func TestTheManualsSnapshotFile(t *testing.T) {
+	flags := pennontest.FromFile(t, "testdata/flags.json")
+	flags.Set("search.rows", 50)
+
+	if page := checkoutIn(flags.Client, "ada", "DE"); page != "new" {
+		t.Errorf("ada got the %s page", page)
+	}
+	if read := flags.Reads()[0]; read.Flag != "checkout.new-ui" || read.Attributes["country"] != "DE" {
+		t.Errorf("first read: %v", read)
 	}
 }
 

@@ -1,8 +1,6 @@
 package pennon
 
 import (
-	"sync/atomic"
-
 	"pennon/internal/eval"
 	"pennon/internal/session"
 )
@@ -15,8 +13,7 @@ import (
 func (c *Client) Pin() *Flags {
 	pinned := c.Flags
 	pinned.isPin = true
-	pinned.held = new(atomic.Pointer[session.Held])
-	pinned.held.Store(c.held.Load())
+	pinned.pinned = c.load()
 	return &pinned
 }
 

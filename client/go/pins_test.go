@@ -43,6 +43,10 @@ func expectValue(t *testing.T, flags *Flags, flag string, want any) {
 	flags.JSON(flag, ada, &got)
 	expect(t, got, want)
 
+	var gotForSubject any
+	flags.For(ada).JSON(flag, &gotForSubject)
+	expect(t, gotForSubject, want)
+
 	var wantJSON string
 	if want != nil {
 		wantJSON = string(encode(want))

@@ -164,6 +164,8 @@ func observe(t *testing.T, c *Client, name string, candidates []any, attributes 
 		publish(t, c, 1, flagState("f", 1, policy))
 		d := c.Details("f", Subject{"ada", attributes})
 		expect(t, d.Detail != "NEEDS_UPGRADE", true)
+		converted := c.For(Subject{"ada", attributes}).Details("f")
+		expect(t, []any{converted.Variant, converted.Bucket}, []any{d.Variant, d.Bucket})
 		seen = append(seen, d.Variant, d.Bucket)
 	}
 	return seen
@@ -256,7 +258,8 @@ func TestGoValues(t *testing.T) {
 		if one.equals == nil {
 			policy = when(object{"attribute": one.name, "op": "exists", "negate": true})
 		}
-		if c, _ := offline(t, flagState("f", 1, policy)); !c.IsEnabled("f", Subject{Attributes: object{"v": one.value}}) {
+		c, _ := offline(t, flagState("f", 1, policy))
+		if subject := (Subject{Attributes: object{"v": one.value}}); !c.IsEnabled("f", subject) || !c.For(subject).IsEnabled("f") {
 			t.Errorf("%.20s of a %T is not %v", one.name, one.value, one.equals)
 		}
 	}

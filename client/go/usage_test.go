@@ -17,6 +17,7 @@ import (
 type usageEntry struct {
 	Flag, Result, Name string
 	Count              uint64
+	Default            *bool
 }
 
 // summed has keys such as "f variant on".
@@ -206,8 +207,8 @@ func startReporting(t *testing.T, config Config) (*Client, scriptedNode) {
 }
 
 func TestTheGoodbyeFollowsTheOutcomeOfTheLastReport(t *testing.T) {
-	repeated := usageReport{[]string{}, []usageEntry{{"f", "default", "", 3}}, 0, true}
-	gap := usageReport{[]string{}, []usageEntry{{"f", "default", "", 0}}, 3, true}
+	repeated := usageReport{[]string{}, []usageEntry{{"f", "default", "", 3, new(bool)}}, 0, true}
+	gap := usageReport{[]string{}, []usageEntry{{"f", "default", "", 0, new(bool)}}, 3, true}
 	for _, one := range []struct {
 		status  int
 		version string
@@ -243,6 +244,32 @@ func TestAReportNamesItsServiceHostAndVersion(t *testing.T) {
 	expect(t, strings.Contains(string(kit.Read(t, kit.Path("Cargo.toml"))), "\nversion = \""+version+"\"\n"), true)
 }
 
+func TestServiceVersionsOfTheConformanceKit(t *testing.T) {
+	cases := kit.Load[struct {
+		Cases []struct{ Why, Option, Variable, Header string }
+	}](t, "service-versions.json").Cases
+	expect(t, len(cases) > 0, true)
+	for _, one := range cases {
+		t.Run(one.Why, func(t *testing.T) {
+			t.Setenv("OTEL_RESOURCE_ATTRIBUTES", one.Variable)
+			c, node, _ := startScripted(t, Config{ServiceVersion: one.Option})
+			stream := node.next("stream")
+			stream.w.Header().Set("Pennon-Usage", "2")
+			stream.serve(1, nil)
+			await(t, c, 1)
+			go c.Close()
+			goodbye := node.next("usage")
+			goodbye.reply(http.StatusOK, nil)
+			var want []string
+			if one.Header != "" {
+				want = []string{one.Header}
+			}
+			expect(t, stream.Header.Values("Pennon-Service-Version"), want)
+			expect(t, goodbye.Header.Values("Pennon-Service-Version"), want)
+		})
+	}
+}
+
 func TestAGoodbyeThatReachesNoNodeTriesTheOthers(t *testing.T) {
 	reports, servers := make(chan usageReport, 9), map[string]*httptest.Server{}
 	config := Config{Environment: "production", Logger: (&logs{}).logger()}
@@ -266,7 +293,7 @@ func TestAGoodbyeThatReachesNoNodeTriesTheOthers(t *testing.T) {
 	c.IsEnabled("f", ada)
 	c.Close()
 	expect(t, len(reports), 1)
-	expect(t, <-reports, usageReport{[]string{}, []usageEntry{{"f", "variant", "on", 1}}, 0, true})
+	expect(t, <-reports, usageReport{[]string{}, []usageEntry{{"f", "variant", "on", 1, new(bool)}}, 0, true})
 }
 
 func TestTurningStaleAndRecoveringAreLogged(t *testing.T) {

@@ -3,6 +3,7 @@ package pennonprovider
 
 import (
 	"context"
+	"encoding/json"
 	"maps"
 	"strconv"
 	"strings"
@@ -12,10 +13,14 @@ import (
 	"github.com/open-feature/go-sdk/openfeature"
 
 	"pennon"
+	"pennon/internal/host"
 	"pennon/internal/rawjson"
 )
 
-const name = "pennon"
+const (
+	name     = "pennon"
+	idDetail = "pennonId"
+)
 
 var reasons = map[pennon.Reason]openfeature.Reason{
 	pennon.ReasonTargetMatch:        openfeature.TargetingMatchReason,
@@ -37,15 +42,15 @@ type Provider struct {
 	client *pennon.Client
 	events chan openfeature.Event
 
-	mu   sync.Mutex
-	stop func() // ends the current watcher
+	mu   sync.Mutex // Nothing waits while it holds the lock.
+	stop func()     // ends the latest Init and its watcher
 }
 
 var (
-	_ openfeature.FeatureProvider = (*Provider)(nil)
-	_ openfeature.StateHandler    = (*Provider)(nil)
-	_ openfeature.EventHandler    = (*Provider)(nil)
-	_ openfeature.Tracker         = (*Provider)(nil)
+	_ openfeature.FeatureProvider          = (*Provider)(nil)
+	_ openfeature.ContextAwareStateHandler = (*Provider)(nil)
+	_ openfeature.EventHandler             = (*Provider)(nil)
+	_ openfeature.Tracker                  = (*Provider)(nil)
 
 	lastID atomic.Uint64
 )
@@ -62,18 +67,38 @@ func (p *Provider) Metadata() openfeature.Metadata { return openfeature.Metadata
 func (p *Provider) Hooks() []openfeature.Hook { return nil }
 
 // Track implements openfeature.Tracker. The SDK cannot tell a value of 0 from none, so neither is sent.
+// The detail pennonId, a string or a number, is the id of [pennon.Client.TrackOnce]. The other details are attributes.
 func (p *Provider) Track(_ context.Context, metric string, subject openfeature.EvaluationContext, details openfeature.TrackingEventDetails) {
+	attributes := details.Attributes() // a copy
+	id := outcomeID(attributes[idDetail])
+	delete(attributes, idDetail)
 	if details.Value() == 0 {
-		p.client.TrackWith(metric, subject.TargetingKey(), details.Attributes())
+		p.client.TrackOnce(metric, subject.TargetingKey(), id, attributes)
 	} else {
-		p.client.TrackValueWith(metric, subject.TargetingKey(), details.Value(), details.Attributes())
+		p.client.TrackValueOnce(metric, subject.TargetingKey(), id, details.Value(), attributes)
 	}
+}
+
+// outcomeID writes a number as a web page does. It returns "" for a value that is no id.
+func outcomeID(given any) string {
+	if id, err := pennon.KeyOf(given); err == nil {
+		return id
+	}
+	if value, _ := host.Read(given); value.IsNumber() {
+		text, _ := json.Marshal(value.Float()) // It is finite, and encoding/json formats it as JavaScript does.
+		return string(text)
+	}
+	return ""
 }
 
 // BooleanEvaluation implements openfeature.FeatureProvider.
 func (p *Provider) BooleanEvaluation(_ context.Context, flag string, fallback bool, subject openfeature.FlattenedContext) openfeature.BoolResolutionDetail {
-	value, detail := resolve(p.client, flag, fallback, subject, pennon.Value.Bool)
-	return openfeature.BoolResolutionDetail{Value: value, ProviderResolutionDetail: detail}
+	key, err := subjectKey(subject[openfeature.TargetingKey])
+	if err != nil {
+		return openfeature.BoolResolutionDetail{Value: fallback, ProviderResolutionDetail: invalidContext(err)}
+	}
+	value, found := p.client.BoolDetails(flag, pennon.Subject{Key: key, Attributes: subject}, fallback)
+	return openfeature.BoolResolutionDetail{Value: value, ProviderResolutionDetail: resolution(flag, &found, p.client.Environment())}
 }
 
 // StringEvaluation implements openfeature.FeatureProvider.
@@ -103,27 +128,39 @@ func (p *Provider) ObjectEvaluation(_ context.Context, flag string, fallback any
 
 func resolve[T any](client *pennon.Client, flag string, fallback T, subject openfeature.FlattenedContext,
 	read func(pennon.Value) (T, bool)) (T, openfeature.ProviderResolutionDetail) {
-	fail := func(err openfeature.ResolutionError) (T, openfeature.ProviderResolutionDetail) {
-		return fallback, openfeature.ProviderResolutionDetail{ResolutionError: err, Reason: openfeature.ErrorReason}
-	}
 	key, err := subjectKey(subject[openfeature.TargetingKey])
 	if err != nil {
-		return fail(openfeature.NewInvalidContextResolutionError(err.Error()))
+		return fallback, invalidContext(err)
 	}
 	value := fallback
-	found := client.TypedDetails(flag, pennon.Subject{Key: key, Attributes: subject}, func(given pennon.Value) (fits bool) {
-		value, fits = read(given)
+	found := client.TypedDetails(flag, pennon.Subject{Key: key, Attributes: subject}, func(given pennon.Value) bool {
+		converted, fits := read(given)
+		if fits {
+			value = converted
+		}
 		return fits
 	})
+	return value, resolution(flag, &found, client.Environment())
+}
+
+func resolution(flag string, found *pennon.Details, environment string) openfeature.ProviderResolutionDetail {
 	switch {
 	case found.Reason == pennon.ReasonNotReady:
-		return fail(openfeature.NewProviderNotReadyResolutionError("the client has no snapshot"))
+		return failure(openfeature.NewProviderNotReadyResolutionError("the client has no snapshot"))
 	case found.Reason == pennon.ReasonFlagNotFound:
-		return fail(openfeature.NewFlagNotFoundResolutionError(strings.TrimSpace("flag " + flag + " was not found " + found.Detail)))
+		return failure(openfeature.NewFlagNotFoundResolutionError(strings.TrimSpace("flag " + flag + " was not found " + found.Detail)))
 	case found.Detail == pennon.DetailTypeMismatch:
-		return fail(openfeature.NewTypeMismatchResolutionError("flag " + flag + " has another type"))
+		return failure(openfeature.NewTypeMismatchResolutionError("flag " + flag + " has another type"))
 	}
-	return value, describe(found, client.Environment())
+	return describe(*found, environment)
+}
+
+func invalidContext(err error) openfeature.ProviderResolutionDetail {
+	return failure(openfeature.NewInvalidContextResolutionError(err.Error()))
+}
+
+func failure(err openfeature.ResolutionError) openfeature.ProviderResolutionDetail {
+	return openfeature.ProviderResolutionDetail{ResolutionError: err, Reason: openfeature.ErrorReason}
 }
 
 func subjectKey(targetingKey any) (string, error) {

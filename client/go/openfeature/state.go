@@ -22,42 +22,64 @@ const (
 // EventChannel implements openfeature.EventHandler.
 func (p *Provider) EventChannel() <-chan openfeature.Event { return p.events }
 
-// Init implements openfeature.StateHandler. It waits up to 10 seconds for a snapshot, unless the token is rejected.
-func (p *Provider) Init(openfeature.EvaluationContext) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.stop()
-	err := p.awaitSnapshot()
-	ctx, cancel := context.WithCancel(context.Background())
-	w := &watcher{provider: p, ctx: ctx, reported: openfeature.ProviderReady, statuses: make(chan struct{}), changes: make(chan pennon.Change)}
+// Init implements openfeature.StateHandler, as InitWithContext without a deadline.
+func (p *Provider) Init(subject openfeature.EvaluationContext) error {
+	return p.InitWithContext(context.Background(), subject)
+}
+
+// InitWithContext implements openfeature.ContextAwareStateHandler. It waits for a snapshot until the context ends, the
+// token is rejected or the provider shuts down. Without a deadline it waits up to 10 seconds.
+//
+// The context limits only the wait: after an error, the provider still becomes ready when a snapshot arrives.
+func (p *Provider) InitWithContext(ctx context.Context, _ openfeature.EvaluationContext) error {
+	lifetime, stop := context.WithCancel(context.Background())
+	p.replaceStop(stop)
+	err := p.awaitSnapshot(ctx, lifetime)
+	w := &watcher{provider: p, ctx: lifetime, reported: openfeature.ProviderReady, statuses: make(chan struct{}), changes: make(chan pennon.Change)}
 	if err != nil {
 		w.reported = openfeature.ProviderError
 	}
 	go w.run()
-	stopStatuses := p.client.OnStatus(func(pennon.Status) { send(ctx, w.statuses, struct{}{}) })
-	stopChanges := p.client.OnChange(func(change pennon.Change) { send(ctx, w.changes, change) })
-	p.stop = func() {
-		cancel()
-		stopChanges()
-		stopStatuses()
-	}
+	context.AfterFunc(lifetime, p.client.OnStatus(func(pennon.Status) { send(lifetime, w.statuses, struct{}{}) }))
+	context.AfterFunc(lifetime, p.client.OnChange(func(change pennon.Change) { send(lifetime, w.changes, change) }))
 	return err
 }
 
-// Shutdown implements openfeature.StateHandler. It waits up to 5 seconds for the queued exposures and outcomes to be sent.
+// Shutdown implements openfeature.StateHandler, as ShutdownWithContext without a deadline.
 func (p *Provider) Shutdown() {
+	_ = p.ShutdownWithContext(context.Background()) // The client logs failed uploads.
+}
+
+// ShutdownWithContext implements openfeature.ContextAwareStateHandler. It ends an Init that is waiting, and sends the
+// queued exposures and outcomes until the context ends. Without a deadline it waits up to 5 seconds.
+// After an error, the client keeps what was not sent.
+func (p *Provider) ShutdownWithContext(ctx context.Context) error {
+	p.replaceStop(func() {})
+	ctx, cancel := withDefaultTimeout(ctx, flushTimeMax)
+	defer cancel()
+	_, err := p.client.Flush(ctx) // The client logs losses.
+	return err
+}
+
+// replaceStop ends the latest Init and its watcher.
+func (p *Provider) replaceStop(next func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stop()
-	p.stop = func() {}
-	ctx, cancel := context.WithTimeout(context.Background(), flushTimeMax)
-	defer cancel()
-	_, _ = p.client.Flush(ctx) // The client logs losses and failed uploads, and keeps what was not sent.
+	p.stop = next
 }
 
-func (p *Provider) awaitSnapshot() error {
-	ctx, cancel := context.WithTimeout(context.Background(), initTimeMax)
+func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if _, hasDeadline := ctx.Deadline(); hasDeadline {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
+func (p *Provider) awaitSnapshot(ctx, lifetime context.Context) error {
+	waiting, cancel := withDefaultTimeout(ctx, initTimeMax)
 	defer cancel()
+	defer context.AfterFunc(lifetime, cancel)()
 	stopIfRejected := func(status pennon.Status) {
 		if status.TokenRejected {
 			cancel()
@@ -65,14 +87,18 @@ func (p *Provider) awaitSnapshot() error {
 	}
 	defer p.client.OnStatus(stopIfRejected)()
 	stopIfRejected(p.client.Status())
-	err := p.client.WaitFor(ctx, 0)
-	if cause := p.client.Status().LastError; err != nil && cause != nil {
-		err = cause
-	}
-	if err != nil {
+	err := p.client.WaitFor(waiting, 0)
+	cause := p.client.Status().LastError
+	switch {
+	case err == nil:
+		return nil
+	case cause == nil:
 		return fmt.Errorf("%w: %w", pennon.ErrUnavailable, err)
+	case ctx.Err() != nil:
+		return fmt.Errorf("%w: %w: %w", pennon.ErrUnavailable, ctx.Err(), cause)
 	}
-	return nil
+	// With the error of a context in the chain, the SDK's event would leave out the cause.
+	return fmt.Errorf("%w: %w", pennon.ErrUnavailable, cause)
 }
 
 // watcher keeps the SDK's state equal to the client's.

@@ -90,3 +90,35 @@ func TestEveryFlagIsVisibleToBrowsers(t *testing.T) {
 		}
 	}
 }
+
+func TestReadsListWhatWasPassed(t *testing.T) {
+	flags := pennontest.New(t, map[string]any{"f": true})
+	attributes := map[string]any{"country": "DE", "seats": uint8(3)}
+	flags.IsEnabled("f", pennon.Subject{Key: "ada", Attributes: attributes})
+	flags.For(pennon.Subject{Key: "bob", Attributes: attributes}).Details("f")
+	attributes["country"] = "changed later"
+	flags.Pin().Int("unknown", ada, 0)
+	flags.AllFlags(ada)
+	flags.BrowserFlags(ada, "")
+	passed := map[string]any{"country": "DE", "seats": uint8(3)}
+	expect(t, flags.Reads(), []pennontest.Read{
+		{Flag: "f", SubjectKey: "ada", Attributes: passed},
+		{Flag: "f", SubjectKey: "bob", Attributes: passed},
+		{Flag: "unknown", SubjectKey: "ada"},
+	})
+}
+
+func TestOnlyTheLatestReadsAreKept(t *testing.T) {
+	flags := pennontest.New(t, map[string]any{"f": true})
+	for n := range 10_002 {
+		flags.IsEnabled("f", pennon.Subject{Key: fmt.Sprint(n)})
+	}
+	reads := flags.Reads()
+	expect(t, []any{len(reads), reads[0].SubjectKey, reads[9_999].SubjectKey}, []any{10_000, "2", "10001"})
+}
+
+func TestAnOutcomeShowsItsIDAsGiven(t *testing.T) {
+	flags := pennontest.New(t, nil)
+	flags.TrackOnce("purchase", "ada", "order 1001", nil)
+	expect(t, flags.Outcomes(), []pennontest.Outcome{{Metric: "purchase", SubjectKey: "ada", ID: "order 1001"}})
+}

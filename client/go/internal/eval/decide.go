@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"maps"
 	"slices"
 
 	"pennon/internal/host"
@@ -12,6 +13,23 @@ import (
 type Subject struct {
 	Key        string
 	Attributes map[string]any
+	// Converted, unless nil, takes the place of Attributes. Key is then valid UTF-8.
+	Converted *host.Attributes
+}
+
+// CopyAttributes returns the attributes as the application passed them, or nil if there are none. The copy is shallow.
+func (s Subject) CopyAttributes() map[string]any {
+	copied := map[string]any{}
+	maps.Copy(copied, s.Attributes)
+	if s.Converted != nil {
+		for _, attribute := range s.Converted.All() {
+			copied[attribute.Name] = attribute.Given
+		}
+	}
+	if len(copied) == 0 {
+		return nil
+	}
+	return copied
 }
 
 // Env is what evaluations need from their client.
@@ -104,7 +122,6 @@ func (n *Node) ExposureDue(d Decision) bool {
 type evaluation struct {
 	Subject
 	env        *Env
-	randomized func(*Node, Decision)
 	nowMillis  int64
 	memo       *memo
 	unusable   *attribute // the first that it could not use
@@ -141,11 +158,14 @@ func (n *Node) Evaluate(subject Subject, env *Env, randomized func(*Node, Decisi
 		return Decision{Variant: n.fallback.variant, Reason: Static}, usage.Problem{}
 	}
 	var e evaluation // A composite literal would be built and then copied, which costs a tenth of a simple evaluation.
-	e.Key, e.Attributes, e.env, e.randomized = host.Valid(subject.Key), subject.Attributes, env, randomized
-	if n.visits > unmemoizedVisitsMax {
-		return decideWithMemo(e, n)
+	e.Key, e.Attributes, e.Converted, e.env = subject.Key, subject.Attributes, subject.Converted, env
+	if e.Converted == nil {
+		e.Key = host.Valid(e.Key)
 	}
-	decision := e.decide(n)
+	if n.visits > unmemoizedVisitsMax {
+		return decideWithMemo(e, n, randomized)
+	}
+	decision := e.decide(n, randomized)
 	return decision, e.problem()
 }
 
@@ -156,16 +176,17 @@ func (n *Node) isConstant() bool {
 }
 
 //go:noinline
-func decideWithMemo(e evaluation, n *Node) (Decision, usage.Problem) {
+func decideWithMemo(e evaluation, n *Node, randomized func(*Node, Decision)) (Decision, usage.Problem) {
 	e.memo = new(memo)
-	decision := e.decide(n)
+	decision := e.decide(n, randomized)
 	return decision, e.problem()
 }
 
-func (e *evaluation) decide(n *Node) Decision {
+// decide takes randomized as an argument. As a field, it would escape to the heap with the lists in Converted.
+func (e *evaluation) decide(n *Node, randomized func(*Node, Decision)) Decision {
 	for i := range n.prerequisites {
 		p := &n.prerequisites[i]
-		variant := e.prerequisiteVariant(n.links[p.flag])
+		variant := e.prerequisiteVariant(n.links[p.flag], randomized)
 		if passes := variant != nil && slices.Contains(p.variants, variant.Name); passes == p.negate {
 			return Decision{Variant: n.off, Reason: PrerequisiteFailed}
 		}
@@ -187,16 +208,16 @@ func (e *evaluation) decide(n *Node) Decision {
 }
 
 // prerequisiteVariant is nil for a flag that is missing, archived or disabled.
-func (e *evaluation) prerequisiteVariant(n *Node) *Variant {
+func (e *evaluation) prerequisiteVariant(n *Node, randomized func(*Node, Decision)) *Variant {
 	if n == nil || n.isInactive {
 		return nil
 	}
 	if index, ok := e.memo.recall(n); ok {
 		return &n.variants[index]
 	}
-	d := e.decide(n)
-	if d.isRandomized() && e.randomized != nil {
-		e.randomized(n, d)
+	d := e.decide(n, randomized)
+	if d.isRandomized() && randomized != nil {
+		randomized(n, d)
 	}
 	e.memo.remember(n, d.Variant.index)
 	return d.Variant

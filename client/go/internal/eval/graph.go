@@ -43,6 +43,9 @@ func (n *Node) IsEnabled() bool { return !n.isInactive && !n.isBlocked }
 // DefaultIfStale reports whether the flag says "on_stale": "default".
 func (n *Node) DefaultIfStale() bool { return n.defaultIfStale }
 
+// Variants returns the flag's variants, sorted by name. The caller must not change them.
+func (n *Node) Variants() []Variant { return n.variants }
+
 // Reads returns the counter of a variant, or with nil the one for reads that got no variant.
 func (n *Node) Reads(variant *Variant) *usage.Counter {
 	if variant == nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 	"strconv"
+	"unicode/utf8"
 
 	"pennon/internal/host"
 	"pennon/internal/operator"
@@ -84,19 +85,28 @@ func (e *evaluation) segmentsHold(n *Node, cl *clause) bool {
 
 // attribute returns what host.Read does, and reports an unusable value.
 func (e *evaluation) attribute(a *attribute) (value host.Value, list any) {
-	raw := e.Attributes[a.name]
 	if a.isKey {
-		if raw != nil {
+		if e.given(a.name) != nil {
 			e.env.Unusable(a.name)
 		}
 		return host.OfText(e.Key), nil
 	}
-	if value, list = host.Read(raw); value.IsPresent() {
+	if e.Converted == nil {
+		raw := e.Attributes[a.name]
+		// Most attributes are strings, and this saves them the call of Read.
+		if text, ok := raw.(string); ok && utf8.ValidString(text) {
+			return host.OfText(text), nil
+		}
+		value, list = host.Read(raw)
+	} else if found := e.Converted.Find(a.name); found != nil {
+		value, list = found.Value, found.List
+	}
+	if value.IsPresent() {
 		return value, list
 	}
 	isUnusable := value.Kind == host.Unusable
 	if a.isDotted {
-		value, list = host.Read(host.Nested(e.Attributes, a.name))
+		value, list = host.Read(host.Nested(e.given, a.name))
 	}
 	if isUnusable || value.Kind == host.Unusable {
 		e.env.Unusable(a.name)
@@ -108,6 +118,17 @@ func (e *evaluation) attribute(a *attribute) (value host.Value, list any) {
 		return host.OfText(e.env.Host), nil
 	}
 	return value, list
+}
+
+// given returns an attribute as the application passed it, or nil.
+func (s *Subject) given(name string) any {
+	if s.Converted == nil {
+		return s.Attributes[name]
+	}
+	if found := s.Converted.Find(name); found != nil {
+		return found.Given
+	}
+	return nil
 }
 
 func (e *evaluation) compareItems(cl *clause, list any) verdict {

@@ -37,13 +37,15 @@ type Event struct {
 	Value      *float64 `json:"value,omitempty"`
 	// Withheld has the attributes of an outcome until a node has said which of them it stores.
 	Withheld map[string]string `json:"-"`
+	// GivenID is the application's id of an outcome, or "".
+	GivenID string `json:"-"`
 
 	unixMillis int64
 	next       *Event
 }
 
 func (e *Event) textLen() int64 {
-	length := len(e.Metric) + len(e.SubjectKey) + e.withheldLen()
+	length := len(e.Metric) + len(e.SubjectKey) + len(e.GivenID) + e.withheldLen()
 	if e.Exposure != nil {
 		length += len(e.Flag) + len(e.Variant) + len(e.Experiment) + len(e.Unit)
 		for name, value := range e.Attributes {
@@ -120,11 +122,14 @@ func (r *Recorder) Expose(flag *eval.Node, d eval.Decision, subject eval.Subject
 	r.push(&parts.event)
 }
 
-// Track queues an outcome. value and attributes may be nil.
-func (r *Recorder) Track(metric, subjectKey string, value *float64, attributes map[string]any) {
+// Track queues an outcome. id may be empty, and value and attributes may be nil.
+func (r *Recorder) Track(metric, subjectKey, id string, value *float64, attributes map[string]any) {
 	isFinite := value == nil || math.Abs(*value) <= math.MaxFloat64
 	if r.reserve(isFinite && metric != "" && len(metric) <= metricLenMax && subjectKey != "" && len(subjectKey) <= subjectKeyLenMax) {
-		r.push(&Event{Metric: strings.Clone(metric), SubjectKey: strings.Clone(subjectKey), Value: value, Withheld: outcomeAttributes(attributes)})
+		r.push(&Event{
+			Metric: strings.Clone(metric), SubjectKey: strings.Clone(subjectKey), GivenID: strings.Clone(id),
+			Value: value, Withheld: outcomeAttributes(attributes),
+		})
 	}
 }
 

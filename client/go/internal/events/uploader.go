@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -57,8 +56,6 @@ type Uploader struct {
 	settled  atomic.Uint64
 	progress broadcast.Signal
 
-	prefix     string
-	numbered   uint64
 	endpoint   int
 	batch      batch
 	firstTried time.Duration // 0 while the batch cannot have arrived, and so may grow
@@ -72,7 +69,6 @@ func NewUploader(recorder *Recorder, endpoints int, send Send, logger *slog.Logg
 	return &Uploader{
 		recorder: recorder, send: send, logger: logger, endpoints: endpoints,
 		hurry:    make(broadcast.Nudge, 1),
-		prefix:   fmt.Sprintf("%016x%016x-", rand.Uint64(), rand.Uint64()),
 		endpoint: rand.IntN(endpoints),
 	}
 }
@@ -145,13 +141,14 @@ func (u *Uploader) fill() {
 	if len(u.batch) == 0 {
 		u.batch, u.firstTried = nil, 0
 	}
+	// The prefix does not outlive this call. A memory image may hold an unsent batch, which then grows in every copy.
+	var ids idSource
 	for size := u.batch.size(); u.firstTried == 0 && len(u.batch) < batchLenMax && size < batchSizeMax; {
 		event := u.recorder.Pop()
 		if event == nil {
 			return
 		}
-		u.numbered++
-		next := number(u.prefix+strconv.FormatUint(u.numbered, 10), event)
+		next := number(ids.idOf(event), event)
 		u.batch, size = append(u.batch, next), size+len(next.encoded)+next.withheldLen()
 	}
 }
@@ -248,13 +245,19 @@ func (u *Uploader) settle(response []byte) error {
 	if err := json.Unmarshal(response, &decoded); err != nil {
 		return err
 	}
-	results := make(map[string]result, len(decoded.Results))
+	// Outcomes can share an id, such as an order's. Their results are in the order of the batch.
+	results := make(map[string][]result, len(decoded.Results))
 	for _, one := range decoded.Results {
-		results[one.ID] = one
+		results[one.ID] = append(results[one.ID], one)
 	}
 	var sent, rejected, amended int
 	u.batch = slices.DeleteFunc(u.batch, func(n *numbered) bool {
-		switch found := results[n.ID]; {
+		waiting := results[n.ID]
+		if len(waiting) == 0 {
+			return false
+		}
+		results[n.ID] = waiting[1:]
+		switch found := waiting[0]; {
 		case found.Outcome == "accepted" || found.Outcome == "duplicate":
 			sent++
 		case found.Outcome != "rejected":

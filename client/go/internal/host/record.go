@@ -11,10 +11,10 @@ import (
 const recordsMax = 256
 
 // Nested finds a dotted name in the records among the attributes. It returns nil if there is none.
-func Nested(attributes map[string]any, name string) any {
+func Nested(attribute func(name string) any, name string) any {
 	budget := recordsMax
 	for dot := strings.LastIndexByte(name, '.'); dot >= 0; dot = strings.LastIndexByte(name[:dot], '.') {
-		if found := find(attributes[name[:dot]], name[dot+1:], 1, &budget); found != nil {
+		if found := find(attribute(name[:dot]), name[dot+1:], 1, &budget); found != nil {
 			return found
 		}
 	}

@@ -1,6 +1,6 @@
 // Package host reads Go values as attributes, by the rule that all clients share (client/conformance).
 //
-// Nothing is converted in advance: an evaluation looks up only the attributes that its rules name.
+// An evaluation converts only the attributes that its rules name, unless it gets [Attributes].
 package host
 
 import (

@@ -33,6 +33,7 @@ type Shared struct {
 	Recorder *events.Recorder
 	Counts   *usage.Counts
 	Logger   *slog.Logger
+	Reads    *ReadLog // only in a test client
 
 	Proposals review.Proposals
 	// ChecksAge makes every getter read the clock: for the stale policy, or for WarnIfClosed. It is one field, so that

@@ -46,6 +46,7 @@ type Settings struct {
 	CAFile      string
 	Proxy       *url.URL
 
+	ServiceVersion    string // empty if it is unknown
 	DisableLiveReview bool
 }
 

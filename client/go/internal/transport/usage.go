@@ -22,11 +22,15 @@ const (
 
 // usageHeader has the headers of streams, polls and usage reports.
 func (t *Transport) usageHeader() http.Header {
-	return http.Header{
+	header := http.Header{
 		headerUsage:      {strconv.Itoa(usageLevelCounts)},
 		"Pennon-Service": {percentEncode(usage.Cut(t.Service))},
 		"Pennon-Host":    {percentEncode(usage.Cut(t.Host))},
 	}
+	if t.ServiceVersion != "" {
+		header.Set("Pennon-Service-Version", percentEncode(usage.Cut(t.ServiceVersion)))
+	}
+	return header
 }
 
 func percentEncode(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }

@@ -3,6 +3,7 @@ package usage
 
 import (
 	"runtime"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	_ "unsafe" // for go:linkname
@@ -35,6 +36,30 @@ func (r Result) String() string { return resultNames[r] }
 // MarshalText gives the name in reports.
 func (r Result) MarshalText() ([]byte, error) { return []byte(resultNames[r]), nil }
 
+// Fallback is the default in the caller's code, which only boolean reads report.
+type Fallback uint8
+
+// NoFallback is for every read that is not boolean.
+const (
+	NoFallback Fallback = iota
+	FallbackFalse
+	FallbackTrue
+	fallbackCount
+)
+
+// FallbackOf converts the default of a boolean read.
+func FallbackOf(value bool) Fallback {
+	if value {
+		return FallbackTrue
+	}
+	return FallbackFalse
+}
+
+// MarshalJSON gives the boolean in reports, which omit NoFallback.
+func (f Fallback) MarshalJSON() ([]byte, error) {
+	return strconv.AppendBool(nil, f == FallbackTrue), nil
+}
+
 // Problem is an attribute that an evaluation needed but could not use.
 type Problem struct {
 	Result    Result
@@ -42,10 +67,11 @@ type Problem struct {
 }
 
 // Counter counts the reads of a flag that have the same result and problem, so that a read is one atomic write.
+// It has a count for each Fallback, so that a boolean read needs no search for a sibling.
 type Counter struct {
 	key      Key
 	problem  Problem
-	base     atomic.Uint64
+	base     [fallbackCount]atomic.Uint64
 	shards   atomic.Pointer[[]shard] // allocated when two threads first collide on base
 	sibling  atomic.Pointer[Counter] // the same flag with another result or problem
 	isQueued atomic.Bool
@@ -54,13 +80,13 @@ type Counter struct {
 
 // shard fills a cache line.
 type shard struct {
-	count atomic.Uint64
-	_     [56]byte
+	counts [fallbackCount]atomic.Uint64
+	_      [64 - 8*fallbackCount]byte
 }
 
 // NewCounter copies the names, so that a queued counter keeps no old state in memory.
 func NewCounter(flag string, result Result, variant string) *Counter {
-	return &Counter{key: Key{strings.Clone(flag), result, strings.Clone(variant)}}
+	return &Counter{key: Key{Flag: strings.Clone(flag), Result: result, Name: strings.Clone(variant)}}
 }
 
 // With returns the sibling of a new counter that has this result and problem. It allocates only the first time.
@@ -94,19 +120,20 @@ func (c *Counter) newSibling(result Result, problem Problem) *Counter {
 }
 
 // tryIncrement fails once threads have contended. It is apart from incrementShard so that it is inlined.
-func (c *Counter) tryIncrement() bool {
-	count := c.base.Load()
-	return c.shards.Load() == nil && c.base.CompareAndSwap(count, count+1)
+func (c *Counter) tryIncrement(fallback Fallback) bool {
+	base := &c.base[fallback]
+	count := base.Load()
+	return c.shards.Load() == nil && base.CompareAndSwap(count, count+1)
 }
 
-func (c *Counter) incrementShard() {
+func (c *Counter) incrementShard(fallback Fallback) {
 	shards := c.shards.Load()
 	if shards == nil {
 		shards = c.addShards()
 	}
 	processor := procPin()
 	procUnpin()
-	(*shards)[processor&(len(*shards)-1)].count.Add(1)
+	(*shards)[processor&(len(*shards)-1)].counts[fallback].Add(1)
 }
 
 func (c *Counter) addShards() *[]shard {
@@ -119,11 +146,11 @@ func (c *Counter) addShards() *[]shard {
 	return c.shards.Load()
 }
 
-func (c *Counter) take() uint64 {
-	count := c.base.Swap(0)
+func (c *Counter) take(fallback Fallback) uint64 {
+	count := c.base[fallback].Swap(0)
 	if shards := c.shards.Load(); shards != nil {
 		for i := range *shards {
-			count += (*shards)[i].count.Swap(0)
+			count += (*shards)[i].counts[fallback].Swap(0)
 		}
 	}
 	return count

@@ -30,10 +30,10 @@ func NewCounts() *Counts {
 }
 
 // Add counts a read, and reports whether it is the counter's first since the last collection.
-func (c *Counts) Add(counter *Counter) (isFirst bool) {
+func (c *Counts) Add(counter *Counter, fallback Fallback) (isFirst bool) {
 	// Add counts and then checks the mark; Collect clears the mark and then takes. So no read stays behind unmarked.
-	if !counter.tryIncrement() {
-		counter.incrementShard()
+	if !counter.tryIncrement(fallback) {
+		counter.incrementShard(fallback)
 	}
 	if counter.isQueued.Load() || counter.isQueued.Swap(true) {
 		return false
@@ -45,7 +45,7 @@ func (c *Counts) Add(counter *Counter) (isFirst bool) {
 }
 
 // AddBulk counts a read of all flags.
-func (c *Counts) AddBulk() { c.Add(c.bulk) }
+func (c *Counts) AddBulk() { c.Add(c.bulk, NoFallback) }
 
 // Unknown returns the counter for a key that is not in the snapshot.
 func (c *Counts) Unknown(flag string, result Result) *Counter {
@@ -73,10 +73,14 @@ func (c *Counts) Collect(into *Pending) {
 		counter := next
 		next, counter.next = counter.next, nil
 		counter.isQueued.Store(false)
-		if count := counter.take(); counter == c.overflow {
-			into.lost += count
-		} else if count > 0 {
-			into.add(counter.key, counter.problem, count)
+		for fallback := range fallbackCount {
+			if count := counter.take(fallback); counter == c.overflow {
+				into.lost += count
+			} else if count > 0 {
+				key := counter.key
+				key.Fallback = fallback
+				into.add(key, counter.problem, count)
+			}
 		}
 	}
 }

@@ -4,9 +4,10 @@ const entriesMax = 2000 // per request
 
 // Key names what an entry counts. Name is a variant or an attribute.
 type Key struct {
-	Flag   string `json:"flag"`
-	Result Result `json:"result"`
-	Name   string `json:"name,omitempty"`
+	Flag     string   `json:"flag"`
+	Result   Result   `json:"result"`
+	Fallback Fallback `json:"default,omitempty"`
+	Name     string   `json:"name,omitempty"`
 }
 
 // Entry is one count of a report.
@@ -63,7 +64,7 @@ func NewPending() *Pending { return &Pending{counts: map[Key]uint64{}, reported:
 func (p *Pending) add(key Key, problem Problem, count uint64) {
 	p.counts[key] += count
 	if problem.Result != 0 {
-		p.counts[Key{key.Flag, problem.Result, problem.Attribute}] += count
+		p.counts[Key{Flag: key.Flag, Result: problem.Result, Name: problem.Attribute}] += count
 	}
 }
 

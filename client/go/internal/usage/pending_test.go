@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-var on = Key{"f", Variant, "on"}
+var on = Key{Flag: "f", Result: Variant, Name: "on"}
 
 func expectDue(t *testing.T, p *Pending, scope Scope, want ...Report) {
 	t.Helper()
@@ -27,7 +27,7 @@ func TestEarlyReportsRepeatNoResult(t *testing.T) {
 func TestOnlyTheLastPartOfAGoodbyeCloses(t *testing.T) {
 	p := NewPending()
 	for n := range entriesMax + 1 {
-		p.add(Key{strconv.Itoa(n), Variant, "on"}, Problem{}, 1)
+		p.add(Key{Flag: strconv.Itoa(n), Result: Variant, Name: "on"}, Problem{}, 1)
 	}
 	parts := p.Due(Goodbye)
 	if len(parts) != 2 || len(parts[0].Counts) != entriesMax || parts[0].Closing || !parts[1].Closing {

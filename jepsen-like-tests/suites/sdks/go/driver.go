@@ -110,11 +110,11 @@ func (d *driver) call(method string, a arguments) (result any, err error) {
 	case "provider_details":
 		return d.providerDetails(a)
 	case "track":
-		attributes := argument[map[string]any](a, 3, nil)
+		attributes, id := argument[map[string]any](a, 3, nil), a.key(4)
 		if value := argument[*float64](a, 2, nil); value != nil {
-			d.client.TrackValueWith(argument(a, 0, ""), a.key(1), *value, attributes)
+			d.client.TrackValueOnce(argument(a, 0, ""), a.key(1), id, *value, attributes)
 		} else {
-			d.client.TrackWith(argument(a, 0, ""), a.key(1), attributes)
+			d.client.TrackOnce(argument(a, 0, ""), a.key(1), id, attributes)
 		}
 	case "wait_for":
 		err = within(argument(a, 1, 10.0), func(ctx context.Context) error { return d.client.WaitFor(ctx, argument[uint64](a, 0, 0)) })
@@ -171,6 +171,7 @@ type options struct {
 	FallbackURLs     []string           `json:"fallback_urls"`
 	ClientID         string             `json:"client_id"`
 	Service          string             `json:"service"`
+	ServiceVersion   string             `json:"service_version"`
 	Host             string             `json:"host"`
 	OnDemand         bool               `json:"on_demand"`
 	LiveReview       bool               `json:"live_review"`
@@ -193,7 +194,7 @@ func (d *driver) connect(a arguments) (err error) {
 	config := pennon.Config{
 		URLs: argument[[]string](a, 0, nil), Environment: o.Environment, Application: o.Application, ClientID: o.ClientID,
 		FallbackURLs: o.FallbackURLs, Service: o.Service, Host: o.Host, OnDemand: o.OnDemand, DisableLiveReview: !o.LiveReview,
-		Token: o.Token, TokenFile: o.TokenFile, CAFile: o.CAFile, Proxy: o.Proxy,
+		ServiceVersion: o.ServiceVersion, Token: o.Token, TokenFile: o.TokenFile, CAFile: o.CAFile, Proxy: o.Proxy,
 		CacheFile: o.CacheFile, Bootstrap: []byte(o.Bootstrap),
 		StalenessMax: seconds(o.StalenessMax), StalePolicy: o.StalePolicy, Polling: o.Polling,
 		Exposures: o.Exposures, ExposureCapacity: o.ExposureCapacity,

@@ -54,6 +54,7 @@ func main() {
 	defer theirs.Close()
 	checkAnswers(ours, theirs, workload.Subjects, workload.Probes)
 	compareEvaluations(ours, theirs, workload.Subjects)
+	compareRequests(ours, theirs, workload.Subjects)
 }
 
 func checkAnswers(ours *pennon.Client, theirs *ld.LDClient, users, probes []user) {
