@@ -49,8 +49,9 @@ public class Client extends Flags implements AutoCloseable {
       StalePolicy stalePolicy,
       Recorder recorder,
       Current current,
-      Backend backend) {
-    super(clock, stalePolicy, recorder);
+      Backend backend,
+      ReadLog readLog) {
+    super(clock, stalePolicy, recorder, new StaleReads(stalePolicy), readLog);
     this.environment = environment;
     this.current = current;
     this.backend = backend;
@@ -95,7 +96,7 @@ public class Client extends Flags implements AutoCloseable {
    * other change reaches it.
    */
   public Flags pin() {
-    return new Pin(this);
+    return new Pin(this, null);
   }
 
   /** A {@link #pin} with this subject, which can also track its outcomes. One for each request. */

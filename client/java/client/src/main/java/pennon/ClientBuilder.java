@@ -316,7 +316,8 @@ public final class ClientBuilder {
     Current current = new Current(Threads.pool("callback"));
     LiveBackend backend = new LiveBackend(config, clock, current, recorder);
     backend.start(restored);
-    return new Client(environment, clock, stalePolicy, recorder, current, backend);
+    return new Client(
+        environment, clock, stalePolicy, recorder, current, backend, /* readLog= */ null);
   }
 
   /** The first choices, and then the fallbacks that are not among them. */

@@ -36,11 +36,20 @@ public abstract class Flags {
   final StaleReads staleReads;
   private final Proposals proposals;
 
+  /** Null except in a {@link TestClient} and its pins. */
+  final ReadLog readLog;
+
   Flags(Clock clock, StalePolicy stalePolicy, Recorder recorder) {
-    this(clock, stalePolicy, recorder, new StaleReads(stalePolicy));
+    this(clock, stalePolicy, recorder, new StaleReads(stalePolicy), null);
   }
 
-  Flags(Clock clock, StalePolicy stalePolicy, Recorder recorder, StaleReads staleReads) {
+  Flags(
+      Clock clock,
+      StalePolicy stalePolicy,
+      Recorder recorder,
+      StaleReads staleReads,
+      ReadLog readLog) {
+    this.readLog = readLog;
     this.staleReads = staleReads;
     this.clock = clock;
     this.stalePolicy = stalePolicy;
@@ -60,9 +69,6 @@ public abstract class Flags {
   Held currentIfStalePin() {
     return null;
   }
-
-  /** Called for each read of one flag. Only a {@link TestClient} keeps them. */
-  void onRead(String flag, Subject subject) {}
 
   /** Whether a boolean flag is true for the subject. */
   public boolean isEnabled(String flag, Subject subject) {
@@ -266,7 +272,6 @@ public abstract class Flags {
   /** Reads the clock only if the result depends on it. */
   private Object value(
       String flag, Subject subject, Predicate<Object> fits, CallerDefault callerDefault) {
-    onRead(flag, subject);
     Held held = heldFor(flag);
     if (held == null) {
       staleReads.warnIfClosed();
@@ -274,7 +279,7 @@ public abstract class Flags {
       return null;
     }
     Node node = held.snapshot().flag(flag);
-    review(flag, subject, held);
+    observe(flag, subject, held);
     if (checksAge(node) && !held.isFresh(clock.now())) {
       staleReads.warnIfClosed();
       if (isDefaultWhenStale(node)) {
@@ -297,14 +302,13 @@ public abstract class Flags {
       Predicate<Object> fits,
       CallerDefault callerDefault,
       boolean isExposureForced) {
-    onRead(flag, subject);
     Held held = heldFor(flag);
     if (held == null) {
       staleReads.warnIfClosed();
       countDefault(flag, null, callerDefault);
       return new Details(Outcome.NOT_READY, -1, null, null, 0);
     }
-    review(flag, subject, held);
+    observe(flag, subject, held);
     long now = clock.now();
     Node node = held.snapshot().flag(flag);
     if (checksAge(node) && !held.isFresh(now)) {
@@ -324,7 +328,11 @@ public abstract class Flags {
     return new Details(outcome, evaluation.bucket(), node, held, now);
   }
 
-  private void review(String flag, Subject subject, Held held) {
+  /** Shows a read to a test and to live reviews. */
+  private void observe(String flag, Subject subject, Held held) {
+    if (readLog != null) {
+      readLog.add(flag, attributes(subject));
+    }
     if (proposals.any()) {
       proposals.read(flag, attributes(subject, held), clock.wallMillis());
     }
@@ -375,7 +383,7 @@ public abstract class Flags {
   }
 
   /** A cached snapshot gets no host: its canary rule may be what crashed the previous process. */
-  final Attributes attributes(Subject subject, Held held) {
+  Attributes attributes(Subject subject, Held held) {
     return attributes(subject).on(held.isConfirmed() ? recorder.host() : null);
   }
 

@@ -1,22 +1,26 @@
 package pennon;
 
 import pennon.internal.Current;
+import pennon.internal.eval.Attributes;
 import pennon.internal.eval.Snapshot;
 import pennon.internal.session.Held;
 
 /** One snapshot of a client. Past the staleness bound, it follows the client's kill switches. */
 final class Pin extends Flags {
-  private final Client client;
   private final Current current;
 
   /** Null if it was pinned before the first snapshot. */
   private final Held pinned;
 
-  Pin(Client client) {
-    super(client.clock, client.stalePolicy, client.recorder, client.staleReads);
-    this.client = client;
+  /** The subject of every read with the host added, so that no read copies it. Or null. */
+  private final Attributes onlySubject;
+
+  /** The subject is null unless every read will be for it. */
+  Pin(Client client, Subject subject) {
+    super(client.clock, client.stalePolicy, client.recorder, client.staleReads, client.readLog);
     current = client.current;
     pinned = client.held();
+    onlySubject = subject == null || pinned == null ? null : client.attributes(subject, pinned);
   }
 
   @Override
@@ -25,8 +29,8 @@ final class Pin extends Flags {
   }
 
   @Override
-  void onRead(String flag, Subject subject) {
-    client.onRead(flag, subject);
+  Attributes attributes(Subject subject, Held held) {
+    return onlySubject != null && held == pinned ? onlySubject : super.attributes(subject, held);
   }
 
   @Override

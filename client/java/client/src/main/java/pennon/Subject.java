@@ -20,8 +20,8 @@ import pennon.internal.eval.AttributesBuilder;
 public final class Subject {
   final Attributes attributes;
 
-  Subject(Attributes attributes) {
-    this.attributes = attributes;
+  private Subject(AttributesBuilder builder) {
+    attributes = builder.build();
   }
 
   /** A subject without attributes. */
@@ -91,7 +91,7 @@ public final class Subject {
 
     /** Makes the subject. Later calls of this builder do not change it. */
     public Subject build() {
-      return new Subject(builder.build());
+      return new Subject(builder);
     }
   }
 }

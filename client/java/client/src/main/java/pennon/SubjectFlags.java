@@ -5,7 +5,6 @@ import java.util.OptionalLong;
 import java.util.SortedMap;
 import java.util.function.Function;
 import java.util.function.Predicate;
-import pennon.internal.session.Held;
 
 /**
  * A {@link Client#pin pin} with one subject, from {@link Client#forSubject}. Make a new one for
@@ -23,12 +22,10 @@ public final class SubjectFlags {
   private final Pin pin;
   private final Subject subject;
 
-  SubjectFlags(Client client, Subject given) {
+  SubjectFlags(Client client, Subject subject) {
     this.client = client;
-    pin = new Pin(client);
-    Held held = pin.held();
-    // With the host added here, no read has to copy the subject.
-    subject = held == null ? given : new Subject(pin.attributes(given, held));
+    this.subject = subject;
+    pin = new Pin(client, subject);
   }
 
   /** As {@link Flags#isEnabled(String, Subject)}. */

@@ -1,16 +1,13 @@
 package pennon;
 
 import java.nio.file.Path;
-import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Queue;
 import java.util.TreeMap;
 import pennon.internal.Backend;
 import pennon.internal.Current;
-import pennon.internal.eval.Attributes;
 import pennon.internal.eval.Digest;
 import pennon.internal.eval.Snapshot;
 import pennon.internal.eval.State;
@@ -37,7 +34,6 @@ import pennon.internal.usage.Pending;
 public final class TestClient extends Client {
   private static final long BOUND = 10 * Nanos.SECOND;
   private static final long STALE_AGE = 3_600 * Nanos.SECOND;
-  private static final int READS_MAX = 10_000;
 
   private record Definition(Object value, Map<String, Object> bySubject, boolean track) {}
 
@@ -45,7 +41,6 @@ public final class TestClient extends Client {
   private final Map<String, Definition> definitions = new HashMap<>();
   private final Map<StateKey, State> loaded = new HashMap<>();
   private final Map<StateKey, State> states = new HashMap<>();
-  private final Queue<FlagRead> reads = new ArrayDeque<>();
   private long version;
   private boolean isStale;
 
@@ -69,7 +64,7 @@ public final class TestClient extends Client {
   }
 
   private TestClient(StalePolicy stalePolicy, Snapshot snapshot, Memory memory) {
-    super("test", new Clock(), stalePolicy, memory.recorder, memory.current, memory);
+    super("test", new Clock(), stalePolicy, memory.recorder, memory.current, memory, new ReadLog());
     this.memory = memory;
     version = snapshot.version();
     snapshot.states().forEach(state -> loaded.put(state.key(), state));
@@ -153,22 +148,7 @@ public final class TestClient extends Client {
    * and {@link #browserFlags} are not listed.
    */
   public List<FlagRead> reads() {
-    synchronized (reads) {
-      return List.copyOf(reads);
-    }
-  }
-
-  @Override
-  void onRead(String flag, Subject subject) {
-    Attributes passed = attributes(subject);
-    FlagRead read = new FlagRead(flag, passed.key(), passed.toMap());
-    // Not this client's lock: a setter holds that while callbacks run, which may wait for a read.
-    synchronized (reads) {
-      if (reads.size() == READS_MAX) {
-        reads.remove();
-      }
-      reads.add(read);
-    }
+    return readLog.toList();
   }
 
   private Definition definition(String flag) {

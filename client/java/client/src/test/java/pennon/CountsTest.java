@@ -6,6 +6,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.BiConsumer;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
@@ -33,27 +34,22 @@ class CountsTest {
   /** The counts of these cases do not name the caller's default. */
   @TestFactory
   Stream<DynamicTest> conformanceKit() {
-    return kitCases("cases", CountsTest::summedOverDefaults);
+    return kitCases("cases", CountsTest::check);
   }
 
   @TestFactory
   Stream<DynamicTest> defaultsOfTheConformanceKit() {
-    return kitCases("defaults", Set::copyOf);
+    return kitCases("defaults", CountsTest::checkDefaults);
   }
 
-  private static Stream<DynamicTest> kitCases(String name, Comparison comparison) {
+  private static Stream<DynamicTest> kitCases(String name, BiConsumer<Snapshot, Fields> check) {
     Fields kit = Kit.read(Kit.CONFORMANCE.resolve("usage.json"));
     List<?> states = kit.object("snapshot").list("states");
     return kit.objects(name).stream()
         .map(
             one ->
                 DynamicTest.dynamicTest(
-                    one.text("why"), () -> check(Kit.snapshot(states), one, comparison)));
-  }
-
-  /** Turns the entries of a report into what a case compares. */
-  private interface Comparison {
-    Object of(List<?> entries);
+                    one.text("why"), () -> check.accept(Kit.snapshot(states), one)));
   }
 
   private static Map<Object, Long> summedOverDefaults(List<?> entries) {
@@ -67,7 +63,8 @@ class CountsTest {
     return sums;
   }
 
-  private static void check(Snapshot snapshot, Fields example, Comparison comparison) {
+  /** Makes the reads of a case, and checks what they log. */
+  private static FixedFlags readAll(Snapshot snapshot, Fields example) {
     FixedFlags flags = new FixedFlags(snapshot, System.currentTimeMillis());
     String why = example.text("why");
     try (Logs own = new Logs()) {
@@ -79,9 +76,21 @@ class CountsTest {
       assertEquals(example.texts("logged").size(), own.count("returning the default"), why);
       example.texts("logged").forEach(flag -> assertEquals(1, own.count('"' + flag + '"'), why));
     }
+    return flags;
+  }
+
+  private static void checkDefaults(Snapshot snapshot, Fields example) {
+    Pending.Report report = goodbye(readAll(snapshot, example), new Pending());
     assertEquals(
-        comparison.of(example.list("counts")),
-        comparison.of(goodbye(flags, new Pending()).counts()),
+        Set.copyOf(example.list("counts")), Set.copyOf(report.counts()), example.text("why"));
+  }
+
+  private static void check(Snapshot snapshot, Fields example) {
+    FixedFlags flags = readAll(snapshot, example);
+    String why = example.text("why");
+    assertEquals(
+        summedOverDefaults(example.list("counts")),
+        summedOverDefaults(goodbye(flags, new Pending()).counts()),
         why);
     assertEquals(
         Set.copyOf(example.list("exposures")),

@@ -93,7 +93,8 @@ class SubjectFlagsTest {
     Current current = new Current(Runnable::run);
     current.publish(new Held(snapshot, "c", proof, Nanos.NEVER, Nanos.NEVER, Visibility.ALL));
     Recorder recorder = new Recorder(ExposureMode.OFF, 1, "web-1");
-    return new Client("test", new Clock(), StalePolicy.SERVE_LAST_GOOD, recorder, current, null);
+    return new Client(
+        "test", new Clock(), StalePolicy.SERVE_LAST_GOOD, recorder, current, null, null);
   }
 
   @Test

@@ -41,8 +41,7 @@ public final class Attributes {
 
   /** The same subject in a process on this host. */
   public Attributes on(String host) {
-    // A client always passes the same string, so comparing references is enough.
-    return host == this.host ? this : new Attributes(key, entries, length, nested, host);
+    return new Attributes(key, entries, length, nested, host);
   }
 
   /** The same subject in a browser, whose {@code $host} nodes ignore. Only for evaluations. */

@@ -28,9 +28,15 @@ public final class Counter {
 
   /** The counter for this result, default and problem, which can be null. */
   public Counter with(Result result, CallerDefault callerDefault, Problem wanted) {
-    return wanted == problem && counts(result, callerDefault)
-        ? this
-        : findSibling(result, callerDefault, wanted);
+    if (wanted == problem && counts(result, callerDefault)) {
+      return this;
+    }
+    // A flag that is always read with the default true is counted here.
+    Counter second = sibling;
+    if (second != null && wanted == second.problem && second.counts(result, callerDefault)) {
+      return second;
+    }
+    return findSibling(result, callerDefault, wanted);
   }
 
   private boolean counts(Result result, CallerDefault callerDefault) {
