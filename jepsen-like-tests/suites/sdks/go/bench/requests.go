@@ -36,6 +36,8 @@ func compareRequests(ours *pennon.Client, theirs *ld.LDClient, users []user) {
 	}
 	report("ten reads of one subject, CPU ns", timeRequests(users, plain, launchDarkly))
 	report("the same with For, CPU ns", timeRequests(users, withFor, launchDarkly))
+	both := timeRequests(users, withFor, plain)
+	fmt.Printf("  For against plain reads, interleaved: %.1f and %.1f; ratio %.2f\n", both[0], both[1], both[0]/both[1])
 }
 
 func timeRequests(users []user, ours, theirs func(*user)) [2]float64 {
