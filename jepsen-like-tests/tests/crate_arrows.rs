@@ -149,6 +149,10 @@ const TIME_OF_DAY: &[(&str, &str)] = &[
         "supplies the times of events",
     ),
     (
+        "client/src/testing.rs",
+        "the same, and `$now` for the rules of a snapshot file",
+    ),
+    (
         "node/events/src/exposures/sharing.rs",
         "timestamps events that have no time",
     ),

@@ -116,9 +116,10 @@ pub(super) struct FullDelivery {
 fn all_required(schema: &mut Schema) {
     if let Some(Value::Object(fields)) = schema.get_mut("properties") {
         fields.retain(|name, _| name != "imported" && name != "project");
+        let optional = ["absent", "to_all", "polled", "relays", "remote_services"];
         let names = fields
             .keys()
-            .filter(|name| !["absent", "to_all", "polled", "relays"].contains(&name.as_str()))
+            .filter(|name| !optional.contains(&name.as_str()))
             .cloned()
             .collect();
         schema.insert("required".into(), names);

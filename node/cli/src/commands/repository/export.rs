@@ -11,6 +11,7 @@ use std::path::Path;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_editing::edits::files::{Applier, Past};
 use pennon_editing::visibility;
+use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::{Value, json};
 
@@ -218,8 +219,8 @@ async fn fate(
         (false, false) => {}
     }
     let flag = cluster.objects.get(&ObjectId::flag(object.key_arc()));
-    let off_variant =
-        flag.and_then(|flag| flag.value.value()["off_variant"].as_str().map(String::from));
+    let flag = flag.and_then(|flag| Flag::from_json(&flag.value.value()).ok());
+    let off_variant = flag.map(|flag| flag.off_variant);
     let mut past = past(file).await?.with_off_variant(off_variant);
     // What came after it was read is for the next time.
     past.changes
