@@ -42,7 +42,7 @@ mod rollouts;
 pub mod search;
 pub mod secrets;
 mod served;
-mod shell;
+pub mod shell;
 pub mod splits;
 pub mod stored;
 mod subjects;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 /// One argument for a POSIX shell. It is quoted unless it is plain.
-pub(crate) fn argument(text: &str) -> Cow<'_, str> {
+pub fn argument(text: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "=._-/:@".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
         return text.into();

@@ -137,14 +137,17 @@ async fn the_remedy_for_an_optional_attribute_changes_no_result_and_ends_the_war
     let (node, api) = furnished().await;
     let compares = json!({"attribute": "plan", "op": "in", "values": ["pro"]});
     let exists = json!({"attribute": "plan", "op": "exists", "values": []});
-    for (key, when, warns) in [
-        ("before", json!([compares]), true),
-        ("after", json!([exists, compares]), false),
-    ] {
+    for (key, warns) in [("before", true), ("after", false)] {
         let mut policy = serving("off");
-        policy["rules"] = json!([{"when": when, "serve": {"variant": "on"}}]);
+        policy["rules"] = json!([{"id": "pro", "when": [compares], "serve": {"variant": "on"}}]);
         api.create(&format!("/v1/flags/{key}"), flag()).await;
         api.create(&format!("{PROD}/policies/{key}"), policy).await;
+        if !warns {
+            let edits = json!({"edits": [{"op": "change_rule", "rule": "pro", "and": [exists]}]});
+            api.post(&format!("{PROD}/flags/{key}:edit"), edits)
+                .await
+                .ok();
+        }
         for (context, value) in [(json!({}), false), (json!({"plan": "pro"}), true)] {
             let path = format!("{PROD}/ofrep/v1/evaluate/flags/{key}");
             let found = api.post(&path, json!({"context": context})).await.ok().json;

@@ -158,3 +158,23 @@ async fn it_is_refused_if_it_could_never_be_due() {
     }
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn doctor_does_not_advise_serving_a_flag_that_waits() {
+    let (node, api) = with_a_off().await;
+    api.create("/v1/flags/new", crate::support::flag()).await;
+    let counts = json!([{"flag": "new", "result": "not_found", "count": 7}]);
+    let report = json!({"flags": [], "counts": counts});
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    api.post(&format!("{PROD}/usage"), report).await;
+    let advises = async || {
+        api.get("/v1/findings")
+            .await
+            .text
+            .contains("Serve the flag")
+    };
+    assert!(advises().await);
+    act(&api, &format!("{PROD}/flags/new:enable?{ONCE}")).await;
+    assert!(!advises().await);
+    node.shutdown().await;
+}

@@ -59,7 +59,12 @@ async fn phones_enter_an_experiment_on_request_and_are_named_until_then() {
 
     let results = results_after(&[], 1).await;
     assert_eq!(results["warning_codes"], json!(["bulk-readers"]));
-    assert!(results["warnings"][0].as_str().unwrap().contains("by ios"));
+    assert!(
+        results["warnings"][0]
+            .as_str()
+            .unwrap()
+            .starts_with("ios read all")
+    );
     let receipt = admin.get(&format!("{PROD}/receipts")).await.ok().json;
     assert_eq!(receipt["remote_services"], json!(["ios"]));
 

@@ -150,6 +150,9 @@ async fn before_deploy(seed: u64) -> (Deploy, Relay) {
 #[ignore = "slow"]
 async fn a_wait_of_hours_is_not_late_and_a_clock_jump_does_not_shorten_the_minute() {
     let (mut deploy, relay) = before_deploy(0).await;
+    let mistyped = format!("{PRODUCTION}/flags/checkout:enable?once=shopp%3E%3D2.4");
+    let cluster = &deploy.cluster;
+    cluster.call(0, Method::POST, &mistyped, None).await;
     for slot in 0..PODS {
         deploy.replace(slot, NEW, true).await;
     }
@@ -157,7 +160,9 @@ async fn a_wait_of_hours_is_not_late_and_a_clock_jump_does_not_shorten_the_minut
     deploy.cluster.set_clocks(3).await;
     deploy.watch(5).await;
     let findings = deploy.cluster.get(0, "/v1/findings").await.to_string();
-    assert!(findings.contains("1 open, none stuck"), "{findings}");
+    assert!(findings.contains("did you mean shop?"), "{findings}");
+    assert!(!findings.contains("for shop >= 2.4"), "{findings}");
+    assert!(!findings.contains("none stuck"), "{findings}");
     deploy.watch(70).await;
     assert!(deploy.is_on);
     drop(deploy.pods);

@@ -138,7 +138,12 @@ impl Conditions {
     fn replace(mut self, when: &mut Vec<Clause>) -> Result<Vec<Warning>, EditError> {
         if self.replaces == Replaced::Nothing {
             self.clauses.retain(|new| !when.contains(new));
-            when.append(&mut self.clauses);
+            for new in self.clauses {
+                // Conditions are tested in order, so only there does it keep the attribute from being counted as missing.
+                let is_guard = new.op == Op::Exists && !new.negate;
+                let at = if is_guard { 0 } else { when.len() };
+                when.insert(at, new);
+            }
             return Ok(Vec::new());
         }
         self.options.keep_others(when, &mut self.clauses);

@@ -11,6 +11,7 @@ use pennon_raft_store::values::Deployment;
 
 use super::Severity;
 use crate::present::words::{age, counted, cut, some_of, some_of_total};
+use crate::shell::argument;
 use crate::time::moment;
 
 pub const INCOMPLETE: &str = "the list of clients that are gone may be incomplete";
@@ -164,6 +165,18 @@ fn expiring(env: &str, list: &ClientList, now: Timestamp) -> Vec<Finding> {
     findings.collect()
 }
 
+/// A change waits for more than the deployment of a version.
+pub fn stuck(env: &str, key: &str, deployment: &Deployment, holds: &str) -> Finding {
+    let text = format!("environment {env}: {key} waits for {deployment}: {holds}");
+    let remedy = format!("Settle that, or cancel the change: pennon pending cancel {key}");
+    let mut finding = Severity::Warning
+        .finding("releases", text)
+        .with_remedy(remedy);
+    finding.pending = Some(key.into());
+    finding.environment = Some(env.into());
+    finding
+}
+
 /// A flag is on for clients that lack the deployment that it waited for.
 pub fn returned(env: &str, flag: &str, deployment: &Deployment, clients: &str) -> Finding {
     let text = format!(
@@ -183,7 +196,15 @@ pub fn returned(env: &str, flag: &str, deployment: &Deployment, clients: &str) -
 }
 
 pub fn mistakes(env: &str, all: &[Mistake], total: usize) -> impl Iterator<Item = Finding> {
-    let listed = all.iter().take(MISTAKES_MAX).map(move |mistake| {
+    // Each kind has its own limit, so that neither hides the other.
+    let (mut missing, mut shown): (Vec<_>, Vec<_>) = all
+        .iter()
+        .partition(|one| one.reads.result == "missing_attribute");
+    shown.truncate(MISTAKES_MAX);
+    missing.truncate(MISTAKES_MAX);
+    shown.extend(missing);
+    let more = total.checked_sub(shown.len()).filter(|more| *more > 0);
+    let listed = shown.into_iter().map(move |mistake| {
         let (what, remedy) = explained(env, mistake);
         let reads = &mistake.reads;
         let text = format!(
@@ -198,10 +219,11 @@ pub fn mistakes(env: &str, all: &[Mistake], total: usize) -> impl Iterator<Item 
         finding.flag = mistake.exists.then(|| mistake.flag.clone());
         finding
     });
-    let more = total.checked_sub(MISTAKES_MAX).filter(|more| *more > 0);
     listed.chain(more.map(|more| {
         let text = format!("environment {env}: {more} more mistakes are not shown");
-        Severity::Warning.finding("evaluations", text)
+        Severity::Warning
+            .finding("evaluations", text)
+            .with_remedy("The console's page Clients lists up to 100.")
     }))
 }
 
@@ -214,7 +236,11 @@ pub fn differing_defaults(
     for (flag, defaults) in all.iter().take(MISTAKES_MAX) {
         let [with_true, with_false] = [true, false].map(|value| {
             let services = defaults.iter().filter(|(_, own)| own.contains(&value));
-            let services = Vec::from_iter(services.map(|(service, _)| (*service).to_owned()));
+            let services = services.map(|(service, own)| match own.len() {
+                1 => (*service).to_owned(),
+                _ => format!("some reads of {service}"),
+            });
+            let services = Vec::from_iter(services);
             some_of(&services, NAMED_MAX)
         });
         let text = format!(
@@ -270,9 +296,11 @@ fn explained(env: &str, mistake: &Mistake) -> (String, String) {
             (
                 format!("evaluates {flag}{others} without the attribute {attribute}"),
                 format!(
-                    "Supply the attribute, which rules and kill switches for some subjects need to match. \
-                     If only some subjects have it, put the condition '{attribute} exists' \
-                     before the one that compares it, which changes no result."
+                    "Supply the attribute; splits and kill switches for some subjects do not work without it. \
+                     If it is optional and a rule compares it, this changes no result for that rule: \
+                     pennon rule edit {} RULE --env {env} --and {}",
+                    argument(flag),
+                    argument(&format!("{attribute} exists"))
                 ),
             )
         }

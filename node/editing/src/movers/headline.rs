@@ -380,7 +380,12 @@ pub(crate) fn of_all(movers: &Movers) -> Option<String> {
         ([], _) => return None,
         ([only], _) if scope.is_empty() && flags.len() <= 1 => only.sentence.clone()?,
         ([now, later], [_, _]) if scope.is_empty() && flags.len() == 1 && is_pair(now, later) => {
-            format!("{} {}", now.sentence.as_ref()?, later.sentence.as_ref()?)
+            let (now, later) = (now.sentence.as_ref()?, later.sentence.as_ref()?);
+            // An archived flag gives the same, whether or not it is enabled.
+            match later.ends_with(now.as_str()) {
+                true => now.clone(),
+                false => format!("{now} {later}"),
+            }
         }
         ([first, others @ ..], [])
             if scope.is_empty()

@@ -202,7 +202,7 @@ impl Client {
             ClientState::Remote => situation.is_recent(seen_ms) && is_accepted(),
             ClientState::OnDemand => situation.is_retained(seen_ms) && is_accepted(),
             _ if situation.is_retained(heard_ms) => true,
-            _ if situation.awaited.keeps(&key.0, &session) => true,
+            _ if situation.awaited.lists(&key.0, &session) => true,
             ClientState::Closed => situation.is_recent(seen_ms),
             _ => refused_ms.is_some_and(|ms| situation.is_recent(ms)),
         };

@@ -3,17 +3,19 @@
 //! A flag that is enabled too early meets code that cannot handle it. So whatever is not known counts against the
 //! deployment, and an excuse, which is only a guess, does not end an absence here.
 
-use std::collections::BTreeMap;
+mod succession;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pennon_editing::present::words::{counted, cut, some_of};
+use pennon_editing::present::words::{counted, cut, nearest, some_of};
+use pennon_editing::shell::argument;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{Deployment, ProgramAge};
 
 use super::RECENT_MS;
 use super::census::{Census, Client, ClientState};
-use super::excuses::{Lifetime, replacements};
 use crate::protocol::sessions::{Presence, Session};
 
 /// How long nothing must have held a deployment. A client that changes nodes, or a process that restarts, shows up by then.
@@ -37,17 +39,30 @@ impl Awaited {
         Self(all)
     }
 
-    /// Whether a session must outlast the retention, because its expiry would complete a deployment.
+    /// Whether a session must outlast the retention. Its expiry could complete a deployment, because it holds that, or because it
+    /// has used up a replacement.
     pub(super) fn keeps(&self, environment: &EnvironmentKey, session: &Session) -> bool {
-        let profile = &session.profile;
-        let may_run = !matches!(session.presence, Presence::Left | Presence::Remote);
-        let is_forgotten = session.details.forgotten_ms >= Some(session.seen_ms);
-        let holds = |(name, deployment): &(String, Deployment)| {
+        self.of_session(environment, session).next().is_some()
+    }
+
+    /// Whether an absent client must stay in the list, so that it can be forgotten.
+    pub(super) fn lists(&self, environment: &EnvironmentKey, session: &Session) -> bool {
+        let version = session.profile.service_version.as_deref();
+        self.of_session(environment, session)
+            .any(|deployment| deployment.age_of(version) != ProgramAge::NewEnough)
+    }
+
+    fn of_session<'a>(
+        &'a self,
+        environment: &'a EnvironmentKey,
+        session: &'a Session,
+    ) -> impl Iterator<Item = &'a Deployment> {
+        let own = self.0.iter().filter(|(name, deployment)| {
             name == environment.as_str()
-                && profile.service_name() == deployment.service
-                && deployment.age_of(profile.service_version.as_deref()) != ProgramAge::NewEnough
-        };
-        may_run && !is_forgotten && self.0.iter().any(holds)
+                && session.presence != Presence::Remote
+                && session.profile.service_name() == deployment.service
+        });
+        own.map(|(_, deployment)| deployment)
     }
 }
 
@@ -56,6 +71,8 @@ impl Awaited {
 pub struct Progress {
     /// What holds it, for people.
     pub holds: Vec<String>,
+    /// Whether one of those does not end when the next version is deployed.
+    pub is_stuck: bool,
     /// The number of running clients by version.
     versions: BTreeMap<Option<String>, usize>,
     /// When a client that is not new enough was last heard, even if it has said goodbye since.
@@ -99,6 +116,13 @@ impl Steadiness {
     }
 }
 
+/// The old processes that have not said goodbye, and so may still run.
+#[derive(Default)]
+struct AbsentOld<'a> {
+    unreplaced: Vec<&'a Client>,
+    replaced_lately: Vec<&'a Client>,
+}
+
 impl Census {
     pub fn progress(&self, environment: &EnvironmentKey, deployment: &Deployment) -> Progress {
         let Deployment { service, .. } = deployment;
@@ -116,14 +140,13 @@ impl Census {
             .filter(|one| age(one) != ProgramAge::NewEnough);
         progress.old_heard_ms = old.map(|one| one.heard_ms()).max();
 
-        let holds = &mut progress.holds;
-        holds.extend(self.without_processes(environment, service));
-        if by_age.is_empty() && holds.is_empty() {
-            holds.push(format!("no client of {service} is connected"));
+        let mut lasting = Vec::from_iter(self.without_processes(environment, service));
+        if by_age.is_empty() && lasting.is_empty() {
+            lasting.push(self.no_client(environment, service));
         }
         for (age, clients) in by_age {
             let names = names(&clients);
-            holds.push(match age {
+            progress.holds.push(match age {
                 ProgramAge::NewEnough => continue,
                 ProgramAge::Older => format!("still older: {names}"),
                 ProgramAge::Unreadable => {
@@ -134,9 +157,33 @@ impl Census {
                 ),
             });
         }
-        holds.extend(self.absent_old(&clients, deployment));
-        holds.extend(self.blind_spots(environment));
+        let absent = self.absent_old(environment, deployment);
+        if !absent.replaced_lately.is_empty() {
+            progress.holds.push(format!(
+                "replaced without a goodbye less than ten minutes ago: {}",
+                names(&absent.replaced_lately)
+            ));
+        }
+        if !absent.unreplaced.is_empty() {
+            lasting.push(format!(
+                "gone without a goodbye, and may still run: {}; \
+                 if they have ended, run pennon clients forget --service {}",
+                names(&absent.unreplaced),
+                argument(service)
+            ));
+        }
+        lasting.extend(self.blind_spots(environment));
+        progress.is_stuck = !lasting.is_empty();
+        progress.holds.extend(lasting);
         progress
+    }
+
+    fn no_client(&self, environment: &EnvironmentKey, service: &str) -> String {
+        let running = self.clients_in(environment).filter(|one| is_running(one));
+        let others = BTreeSet::from_iter(running.map(Client::service));
+        let hint = nearest(service, others.iter().map(|name| &**name));
+        let hint = hint.map_or(String::new(), |name| format!("; did you mean {name}?"));
+        format!("no client of {service} is connected{hint}")
     }
 
     /// Why the versions of a service cannot be known: nodes list some of its callers only as a whole.
@@ -171,52 +218,33 @@ impl Census {
         Vec::from_iter(clients.filter(|one| !one.is_relay && one.service() == service))
     }
 
-    /// The old processes that have not said goodbye, and so may still run.
-    fn absent_old(&self, clients: &[&Client], deployment: &Deployment) -> Vec<String> {
-        let lifetime = |(index, client): (usize, &&Client)| Lifetime {
-            index,
-            started_ms: client.session.started_ms(),
-            seen_ms: client.heard_ms(),
-            is_live: is_running(client),
+    fn absent_old<'a>(
+        &'a self,
+        environment: &'a EnvironmentKey,
+        deployment: &Deployment,
+    ) -> AbsentOld<'a> {
+        let processes = self.processes_in(environment).filter(|one| {
+            one.session.presence != Presence::Remote && one.service() == deployment.service
+        });
+        let processes = Vec::from_iter(processes);
+        let holds = |client: &Client| {
+            client.state.is_absent()
+                && !client.is_forgotten
+                && deployment.age_of(version_of(client)) != ProgramAge::NewEnough
         };
-        let all = Vec::from_iter(clients.iter().enumerate().map(lifetime));
-        // New processes are lost too, and their restarts replace no old one.
-        let is_lost = |one: &Lifetime| clients[one.index].state.is_absent();
-        let lost = Vec::from_iter(all.iter().copied().filter(is_lost));
         // An old replacement holds the deployment in its turn, so a crash loop leaves only its last process.
-        let replaced = replacements(&lost, &all);
-
-        let mut unreplaced = Vec::new();
-        let mut recent = Vec::new();
-        for one in &lost {
-            let client = clients[one.index];
-            if client.is_forgotten || deployment.age_of(version_of(client)) == ProgramAge::NewEnough
-            {
-                continue;
-            }
-            match replaced.get(&one.index) {
-                None => unreplaced.push(client),
-                Some(next) if self.now_ms <= one.seen_ms.max(all[*next].started_ms) + RECENT_MS => {
-                    recent.push(client);
+        let mut absent = AbsentOld::default();
+        for (at, replaced_ms) in succession::replacements(&processes, holds) {
+            let client = processes[at];
+            match replaced_ms {
+                None => absent.unreplaced.push(client),
+                Some(ms) if self.now_ms <= ms.max(client.heard_ms()) + RECENT_MS => {
+                    absent.replaced_lately.push(client);
                 }
                 Some(_) => {}
             }
         }
-        let mut holds = Vec::new();
-        if !unreplaced.is_empty() {
-            holds.push(format!(
-                "gone without a goodbye, and may still run: {}; \
-                 if they have ended, use pennon clients forget",
-                names(&unreplaced)
-            ));
-        }
-        if !recent.is_empty() {
-            holds.push(format!(
-                "replaced without a goodbye less than ten minutes ago: {}",
-                names(&recent)
-            ));
-        }
-        holds
+        absent
     }
 
     /// Where there can be clients that this census lacks.

@@ -36,8 +36,8 @@ impl ResultsJob {
             results.warnings = messages;
         }
         results.warn(Code::BulkReaders.warning(format!(
-            "all flags are read at once by {}, which records no exposure; read {} by its key, \
-             or give an OFREP provider the header Pennon-Record: assigned",
+            "{} read all flags at once during this test; that records no exposure, unless the request \
+             has the header Pennon-Record: assigned, or {} is also read by its key",
             some_of(&services, NAMED_MAX),
             self.config.flag
         )));

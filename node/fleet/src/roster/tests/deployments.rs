@@ -41,6 +41,9 @@ fn no_client_holds_it_and_other_services_do_not_count() {
     assert_eq!(holds(&mut world, 0), "no client of shop is connected");
     let _new = start(&world, "shop-1", "2.4.0");
     assert_eq!(holds(&mut world, 0), "");
+    let mistyped = "shopp >= 2.4".parse().unwrap();
+    let found = world.census().progress(&production(), &mistyped);
+    assert!(found.is_stuck && found.holds[0].ends_with("did you mean shop?"));
 }
 
 #[test]
@@ -103,6 +106,56 @@ fn the_restart_of_a_new_process_replaces_no_old_one() {
     world.wait(1);
     let _restarted = start(&world, "shop-1", "2.4.0");
     assert!(holds(&mut world, 11).contains("may still run: shop-2"));
+}
+
+#[test]
+fn a_killed_process_is_replaced_by_one_that_started_beside_it() {
+    for overlap_minutes in [0, 30] {
+        let mut world = world();
+        let old = ["shop-1", "shop-2"].map(|id| start(&world, id, "2.3.9"));
+        let _new = ["shop-3", "shop-4"].map(|id| start(&world, id, "2.4.0"));
+        world.wait(overlap_minutes);
+        drop(old);
+        assert!(holds(&mut world, 9).starts_with("replaced without a goodbye"));
+        assert_eq!(holds(&mut world, 2), "");
+    }
+}
+
+#[test]
+fn a_deploy_that_misses_one_host_does_not_replace_it() {
+    let mut world = world();
+    let on_host = |world: &World, host: &str, version| {
+        let profile = Profile {
+            host: Some(host.into()),
+            ..shop(version)
+        };
+        world.start_with(None, host, profile)
+    };
+    let [missed, reached] = ["a", "b"].map(|host| on_host(&world, host, "2.3.9"));
+    world.wait(60);
+    missed.fall_silent();
+    world.wait(5);
+    let first = on_host(&world, "c", "2.4.0");
+    reached.close();
+    world.wait(60);
+    first.close();
+    let _recycled = on_host(&world, "c", "2.4.0");
+    for minutes in [11, 2 * DAY, 2 * DAY] {
+        assert!(holds(&mut world, minutes).contains("may still run: a (2.3.9)"));
+    }
+}
+
+#[test]
+fn a_crash_loop_that_restarts_before_its_exit_is_noticed_needs_one_replacement() {
+    let mut world = world();
+    let mut running = start(&world, "shop-1", "2.3.9");
+    for _ in 0..20 {
+        world.wait(1);
+        running = start(&world, "shop-1", "2.3.9");
+    }
+    drop(running);
+    let _new = start(&world, "shop-1", "2.4.0");
+    assert_eq!(holds(&mut world, 11), "");
 }
 
 #[test]

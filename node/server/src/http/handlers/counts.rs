@@ -17,6 +17,7 @@ use pennon_fleet::usage::{Selection, Summary};
 use pennon_fleet::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::PendingWrite;
 
 use super::objects::time;
 use super::usage::GATHER_MAX;
@@ -258,6 +259,14 @@ pub(super) fn mistakes(
         let edited_ms = edits.max().unwrap_or(0);
         let is_found_now =
             series.result == ReadResult::NotFound && is_served(view, environment, flag);
+        // Code is deployed ahead of its launch, and serving the flag now would be the mistake.
+        let awaits_launch = || {
+            let mut pending = view.pending_on(&objects[1]);
+            pending.any(|(_, change)| change.writes.iter().any(PendingWrite::enables))
+        };
+        if series.result == ReadResult::NotFound && !is_found_now && awaits_launch() {
+            continue;
+        }
         let recent = services.iter().filter(|(service, total)| {
             // The next report after a fix still has reads from before it.
             let may_be_fixed =

@@ -1,5 +1,6 @@
 //! The one list of what is wrong. It needs no leader, and a check that takes too long is reported as unknown.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +24,13 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
+use crate::releases::deployments;
 
 const CHECK_MAX: Duration = Duration::from_secs(10);
 /// How long the other members are awaited.
 const PEERS_MAX: Duration = Duration::from_secs(1);
+/// A new service has this long to start, before a change that waits for it is reported.
+const STUCK_AFTER_MS: u64 = 600_000;
 const MISTAKES_PERIOD_MS: u64 = 3_600_000;
 
 /// The error says why a check could not be made.
@@ -75,7 +79,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
                 .map(|key| checks.environment(key))
         ),
         checks.run("restarts", checks.restarts()),
-        checks.run("deployments", checks.deployments()),
+        checks.run("deployments", checks.undone_deployments()),
         checks.run("policies", checks.policies()),
         checks.run("events", checks.events()),
         checks.run("experiments", checks.experiments()),
@@ -211,8 +215,29 @@ impl Checks<'_> {
         Ok(found)
     }
 
+    /// Names the changes that no deployment will make due.
+    fn stuck_deployments(&self) -> Vec<Finding> {
+        let census = LazyCell::new(|| self.core.roster.read_cached());
+        let now_ms = self.core.sharing.time_ms();
+        let mut found = Vec::new();
+        for (key, change) in self.view.unfinished() {
+            let created_ms = change.timeline.first().map_or(0, |event| event.at_ms);
+            if let Some(deployment) = change.required_deployment()
+                && let [environment] = &change.environments[..]
+                && self.covers(environment)
+                && now_ms >= created_ms + STUCK_AFTER_MS
+                && let Some(progress) = deployments::progress(&census, change)
+                && progress.is_stuck
+            {
+                let holds = progress.holds.join("; ");
+                found.push(clients::stuck(environment, key, deployment, &holds));
+            }
+        }
+        found
+    }
+
     /// Names the flags that waited for a deployment, and are served to an older program by now.
-    async fn deployments(&self) -> Checked {
+    async fn undone_deployments(&self) -> Checked {
         let mut latest = BTreeMap::new();
         for (id, object) in self.view.objects(Kind::Pending, None, None) {
             // Few changes have the field, and parsing all would double the cost of the check of releases.
@@ -295,12 +320,18 @@ impl Checks<'_> {
     fn releases(&self) -> Checked {
         let mut all = self.visible::<PendingChange>(Kind::Pending)?;
         all.sort_by_key(|(_, change)| change.created());
-        Ok(findings::releases(
+        let mut found = findings::releases(
             &self.view,
             all,
             self.call.param("environment"),
             self.core.sharing.time_ms(),
-        ))
+        );
+        let stuck = self.stuck_deployments();
+        if !stuck.is_empty() {
+            found.retain(|one| one.severity != "good");
+        }
+        found.extend(stuck);
+        Ok(found)
     }
 
     fn recovery(&self) -> Checked {
