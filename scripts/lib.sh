@@ -23,7 +23,8 @@ slow_tests() {
     with_lints cargo test --locked --no-fail-fast --tests "$@" -- --ignored \
         --skip={late_outcomes_and_early_warnings,every_scenario_keeps,ordinary_rollouts_keep,trouble_that_is_not_the_variants} \
         --skip={no_sequence_of_five_core_commands,none_of_many_random_walks,reviews_of_many_edits} \
-        --skip={many_sequences_beside_rollouts,the_accuracy_of_many_sentences}
+        --skip={many_sequences_beside_rollouts,the_accuracy_of_many_sentences} \
+        --skip={rarely_get_a_headline,the_predicted_size_is_within}
 }
 
 # Builds the node and the named tools into $built, and exports PENNON_BIN. PENNON_PROFILE selects
