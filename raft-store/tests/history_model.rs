@@ -868,6 +868,15 @@ fn what_waits_for_space_is_read_like_the_rest() {
             "a version is never cut in two"
         );
         assert_eq!(versions(Some(2), 10), [1]);
+        for (version_max, expected) in [(u64::MAX, &[3, 2, 2, 1][..]), (2, &[2, 2, 1]), (1, &[1])] {
+            let mut found = Vec::new();
+            let mut keep = |line: HistoryRecord| {
+                found.push(line.version);
+                Ok(())
+            };
+            sled.for_each_up_to(version_max, &mut keep).unwrap();
+            assert_eq!(found, expected);
+        }
         if waits {
             assert_eq!(
                 sled.drain().unwrap_err().kind(),

@@ -1,10 +1,12 @@
 //! Saving everything, bringing it back, and beginning anew from it.
 
+use std::io::Read;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::Path;
 
 use serde_json::Value;
 
-use crate::support::{Process, Signal, Single, eventually, run};
+use crate::support::{Folder, Process, Signal, Single, eventually, free_address, run};
 
 fn flip_a_byte(file: &Path) {
     let mut bytes = std::fs::read(file).unwrap();
@@ -84,6 +86,76 @@ fn a_backup_is_taken_checked_and_restored() {
     node.run_with("backup verify", &[name])
         .exits(7)
         .complains("is not a Pennon backup");
+}
+
+#[test]
+fn a_stream_gets_the_backup_and_nothing_else() {
+    let node = Single::with_flag();
+    let folder = Folder::new();
+    // The reader of the named pipe ends when the backup does.
+    let script = r#"set -e -o pipefail
+        "$0" backup - | cat > piped
+        "$0" backup /dev/fd/1 > redirected
+        mkfifo pipe
+        cat pipe > named &
+        "$0" backup --force pipe
+        wait
+        test -p pipe && test ! -e ./-
+        for file in piped redirected named; do "$0" backup verify $file; done"#;
+    let mut shell = Process::start_program(
+        Path::new("bash"),
+        &folder.path(""),
+        &["-c", script, env!("CARGO_BIN_EXE_pennon")],
+        &[("PENNON_URL", &node.url), ("PATH", "/usr/bin:/bin")],
+    );
+    assert_eq!(shell.ended(), Some(0), "{}", shell.err());
+    assert_eq!(shell.out().matches("is valid").count(), 3);
+    assert_eq!(shell.err().matches("the backup was sent").count(), 3);
+}
+
+#[test]
+fn a_node_with_a_full_disk_gives_a_backup_with_its_last_kill_switch() {
+    let mut node = Single::with_flag();
+    node.process.signal(Signal::TERM);
+    node.process.ended();
+    let folder = Folder::new();
+    let address = free_address();
+    let data = node.data.path().join("n1");
+    let data = data.display();
+    let serve = format!("serve --data {data} --listen {address} --peer-listen 127.0.0.1:0");
+    let mut full = folder.start(&serve, &[("PENNON_MIN_FREE", "9999999GiB")]);
+    full.says("is ready");
+    let url = format!("--url http://{address}");
+    let disable = format!("flag disable web/new:ui --env prod {url}");
+    folder.run(&disable).exits(0);
+    let taken = folder.run(&format!("backup file {url}"));
+    taken.exits(0).prints("a history of 5 changes");
+    folder.run("backup verify file").exits(0);
+    folder.run("recover --backup file --data new").exits(0);
+}
+
+#[test]
+fn a_transfer_that_breaks_off_moves_on_to_the_next_url() {
+    let node = Single::with_flag();
+    let target = node.url.trim_start_matches("http://").to_owned();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let urls = format!("http://{},{}", listener.local_addr().unwrap(), node.url);
+    // A proxy that cuts each connection after fewer bytes than a backup has.
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let mut upstream = TcpStream::connect(&target).unwrap();
+            let mut requests = client.try_clone().unwrap();
+            let mut sink = upstream.try_clone().unwrap();
+            std::thread::spawn(move || std::io::copy(&mut requests, &mut sink));
+            std::thread::spawn(move || {
+                let _ = std::io::copy(&mut (&mut upstream).take(1_000), &mut client);
+                let _ = client.shutdown(Shutdown::Both);
+            });
+        }
+    });
+    let folder = Folder::new();
+    folder.run(&format!("backup file --url {urls}")).exits(0);
+    folder.run("backup verify file").exits(0);
 }
 
 #[test]

@@ -512,6 +512,8 @@ fn write(
     let version = machine.version().get();
     let header = header_of(machine, membership)?;
     let mut writer = shared.snapshots.create(version, &header)?;
+    // First: when the history waits for space, all of this is done again.
+    shared.history.drain()?;
     write_records(machine, shared.history.as_ref(), writer.encoder())?;
     shared
         .snapshot_bytes
@@ -537,8 +539,6 @@ pub(crate) fn write_records<W: io::Write>(
     history: &dyn History,
     out: &mut SnapshotEncoder<W>,
 ) -> io::Result<()> {
-    // First: when the history waits for space, all of this is done again.
-    history.drain()?;
     for record in machine.records() {
         out.push(&record_bytes(&record)?)?;
     }

@@ -234,7 +234,17 @@ impl History for SledHistory {
             .scans
             .read()
             .unwrap_or_else(PoisonError::into_inner);
-        let store = self.shared.settled_store()?;
+        // A full disk must not stop a backup. The lines that wait for space are newer than all that are stored.
+        let waiting = self
+            .shared
+            .unwritten(|line| line.version <= version_max, None);
+        let (mut raised, waiting): (Vec<_>, Vec<_>) = waiting
+            .into_iter()
+            .partition(|line| line.version == spared::VERSION);
+        raised.dedup_by(|one, other| one.object == other.object);
+        let store = self.shared.readable_store()?;
+        let version_max = waiting.last().map_or(version_max, |line| line.version - 1);
+        waiting.into_iter().try_for_each(&mut *f)?;
         let mut end = version_key(version_max, &[]);
         if version_max == u64::MAX {
             end = vec![VERSIONS + 1];
@@ -248,9 +258,13 @@ impl History for SledHistory {
                 }
             })?;
             let Some(last) = chunk.last() else {
-                return Ok(());
+                return raised.into_iter().try_for_each(f);
             };
             end = version_key(last.version, &last.object);
+            // An object has one spared record, and a raise of the level adds only those that are missing.
+            for stored in chunk.iter().filter(|one| one.version == spared::VERSION) {
+                raised.retain(|line| line.object != stored.object);
+            }
             chunk.into_iter().try_for_each(&mut *f)?;
         }
     }

@@ -3,9 +3,11 @@
 //! What must hold: a file under its final name is whole and was read back; nothing is restored but
 //! what was shown and agreed to.
 
+mod download;
+
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read, Write as _};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,7 +19,6 @@ use pennon_cli::commands::write::WriteArgs;
 use pennon_cli::commands::write::submit::{Outcome, Proposal, Question, Submission, submit};
 use pennon_cli::commands::{delivery, repository};
 use pennon_cli::failure::{Exit, Failure};
-use pennon_cli::output::replacement::Replacement;
 use pennon_cli::output::review::Review;
 use pennon_cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, counted, shown};
 use pennon_cli::output::warnings;
@@ -52,6 +53,7 @@ use serde_json::{Value, json};
     after_help = "\
 Examples:
   pennon backup flags.backup            save a consistent backup from any node
+  pennon backup - | gzip > flags.gz     verify one, and write it to standard output
   pennon backup verify flags.backup     verify its checksums and recompile its flags
 
 Backups do not include exposures or exposure counts."
@@ -60,7 +62,7 @@ pub(crate) struct BackupCommand {
     #[command(subcommand)]
     command: Option<BackupSubcommand>,
 
-    /// Backup file to create
+    /// Backup file to create, or - for standard output
     #[arg(required = true)]
     file: Option<PathBuf>,
 
@@ -105,27 +107,9 @@ pub(crate) struct RestoreCommand {
 pub(crate) async fn backup(command: BackupCommand, context: CliContext) -> Result<(), Failure> {
     match (command.command, command.file) {
         (Some(BackupSubcommand::Verify { file }), _) => check(&context.terminal, &file),
-        (None, Some(file)) => take(&context, &file, command.force).await,
+        (None, Some(file)) => download::take(&context, &file, command.force).await,
         (None, None) => Err(Failure::usage("a backup file name is required")),
     }
-}
-
-async fn take(context: &CliContext, file: &Path, force: bool) -> Result<(), Failure> {
-    if !force && file.exists() {
-        let text = format!(
-            "{} exists; choose another file name or use --force",
-            file.display()
-        );
-        return Err(Failure::usage(text));
-    }
-    let aside = aside_of(file)?;
-    check_quorum(context).await?;
-    let new = fetch(context, file, &aside).await?;
-    let backup = open(&aside)?;
-    new.commit()
-        .map_err(|why| Failure::unwritable(file, &why))?;
-    sync_directory(file)?;
-    say(&context.terminal, file, &backup, "saved")
 }
 
 /// Without a quorum, a small read says so, where a transfer would only time out. The transfer reports other failures.
@@ -136,24 +120,19 @@ async fn check_quorum(context: &CliContext) -> Result<(), Failure> {
     }
 }
 
-async fn fetch(context: &CliContext, file: &Path, aside: &Path) -> Result<Replacement, Failure> {
-    let unwritable = |why| Failure::unwritable(aside, &why);
-    // A backup has the secrets of webhooks, and subject keys.
-    let new = Replacement::private(file, aside).map_err(unwritable)?;
-    let mut keep = |piece: &[u8]| new.file().write_all(piece);
-    context.admin.download("/v1/backup", &mut keep).await?;
-    new.file().sync_all().map_err(unwritable)?;
-    Ok(new)
+fn check(terminal: &Terminal, file: &Path) -> Result<(), Failure> {
+    say(terminal, file, &open_verified(file)?, "is valid")
 }
 
-fn check(terminal: &Terminal, file: &Path) -> Result<(), Failure> {
+/// Also compiles its flags again.
+fn open_verified(file: &Path) -> Result<Backup, Failure> {
     let backup = open(file)?;
     let view = Arc::new(backup.machine().clone());
     if let Some(difference) = verify::difference(&view) {
         let text = format!("{}: {difference}", file.display());
         return Err(Failure::new(Exit::CheckFailed, text));
     }
-    say(terminal, file, &backup, "is valid")
+    Ok(backup)
 }
 
 /// Opens a backup, every byte of it.
@@ -621,17 +600,6 @@ fn parts(file: &Path) -> Result<(PathBuf, &str), Failure> {
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
     Ok((parent.unwrap_or(Path::new(".")).to_owned(), name))
-}
-
-fn aside_of(file: &Path) -> Result<PathBuf, Failure> {
-    let (directory, name) = parts(file)?;
-    Ok(directory.join(format!("{name}.unfinished")))
-}
-
-fn sync_directory(file: &Path) -> Result<(), Failure> {
-    let (directory, _) = parts(file)?;
-    let synced = File::open(&directory).and_then(|directory| directory.sync_all());
-    synced.map_err(|why| Failure::unwritable(file, &why))
 }
 
 pub(super) fn unreadable(file: &Path, why: &io::Error) -> Failure {
