@@ -60,6 +60,13 @@ EMPTY = dict.fromkeys(HEALTHY) | {
 }
 
 
+RELAY = dict.fromkeys(HEALTHY) | {
+    "up{}": "1",
+    "pennon_relay_info{}": "1",
+    'pennon_ready{for="stream"}': "1",
+}
+
+
 def both(series, value):
     return [{series: value}] * 2
 
@@ -149,6 +156,7 @@ def promtool_test(alert, nodes):
 def test_each_fault_fires_only_its_alert(tmp_path):
     assert {alert for alert, _ in CASES} == {None, *ALERTS}
     tests = [promtool_test(*case) for case in CASES]
+    tests += [promtool_test(alert, [*nodes, RELAY]) for alert, nodes in CASES]
     suite = {"rule_files": [str(FILES / "alerts.yml")], "tests": tests}
     (tmp_path / "tests.json").write_text(json.dumps(suite))
     run("promtool", "test", "rules", tmp_path / "tests.json")

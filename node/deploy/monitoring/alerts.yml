@@ -7,8 +7,11 @@ groups:
       - record: pennon:in_quorum
         expr: pennon_has_leader == 1 and pennon_failure_tolerance >= 0
 
+      # A relay outlives its cluster, so it does not count beside the nodes of its job.
       - alert: PennonClusterDown
-        expr: max by (job) (up{job=~"pennon.*"}) == 0
+        expr: >-
+          max by (job) (up{job=~"pennon.*"}) == 0
+          or max by (job) (up{job=~"pennon.*"} unless on (job, instance) last_over_time(pennon_relay_info[1d])) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
