@@ -101,6 +101,8 @@ api_types! {
         nearest?: String,
         /// With a missing attribute: how many other flags the service evaluates without it. `reads` includes those.
         other_flags?: usize,
+        /// With a missing attribute that a rule compares: the command that marks it as optional there, and changes no result.
+        if_optional?: String,
         /// Who made it, and how often.
         reads: ServiceReads,
     }

@@ -226,10 +226,14 @@ impl Survey<'_> {
                     format!("keep variant {kept} in the code of {names}")
                 }
                 ([Received::InBulk], Some(kept)) => {
-                    format!("keep variant {kept} if the code of {names} uses it, which reads in bulk")
+                    format!(
+                        "keep variant {kept} if the code of {names} uses it, \
+                         which reads in bulk"
+                    )
                 }
                 (_, Some(kept)) => format!(
-                    "check each read in {names}: some get variant {kept}, and some the default in the code"
+                    "check each read in {names}: some get variant {kept}, \
+                     and some the default in the code"
                 ),
                 (_, None) => {
                     format!("settle on one variant, then remove it from the code of {names}")

@@ -1,6 +1,7 @@
 //! Says what is wrong and what to do. A node runs these checks for `pennon doctor` and the console.
 
 pub mod clients;
+pub mod optional_attributes;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};

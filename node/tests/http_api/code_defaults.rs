@@ -123,12 +123,6 @@ async fn an_optional_attribute_of_many_flags_hides_no_mistyped_key() {
     assert!(typo["text"].as_str().unwrap().contains("web reads aa"));
     let expected = "and 29 other flags without the attribute plan (270 times";
     assert!(missing["text"].as_str().unwrap().contains(expected));
-    assert!(
-        missing["remedy"]
-            .as_str()
-            .unwrap()
-            .contains("'plan exists'")
-    );
     node.shutdown().await;
 }
 
@@ -156,5 +150,47 @@ async fn the_remedy_for_an_optional_attribute_changes_no_result_and_ends_the_war
         let usage = api.get(&format!("{PROD}/flags/{key}/usage")).await.text;
         assert_eq!(usage.contains("missing_attribute"), warns);
     }
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn doctor_offers_exists_only_for_a_rule_that_compares_the_attribute() {
+    let (node, api) = furnished().await;
+    let compares = |name: &str| json!({"attribute": name, "op": "in", "values": ["x"]});
+    let segment = json!({"rules": [{"when": [compares("risk")]}]});
+    api.create(&format!("{PROD}/segments/risky"), segment).await;
+    let outside = json!({"op": "in_segment", "values": ["risky"], "negate": true});
+    let mut split = rollout(&[("on", 1), ("off", 1)]);
+    split["rollout"]["bucket_by"] = "team".into();
+    let mut policy = serving("off");
+    policy["rules"] = json!([
+        {"when": [outside], "serve": split},
+        {"id": "pro", "when": [compares("plan")], "serve": {"variant": "on"}}
+    ]);
+    api.replace(&format!("{PROD}/policies/a"), policy).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let counts = ["plan", "risk", "team"]
+        .map(|name| json!({"flag": "a", "result": "missing_attribute", "name": name, "count": 1}));
+    report(&api, "web", json!(counts)).await;
+    let findings = api.get("/v1/findings").await.ok().text;
+    for command in [
+        "pennon rule edit a pro --env prod --and 'plan exists'",
+        "pennon rule edit --segment risky 1 --env prod --and 'risk exists'",
+    ] {
+        assert!(findings.contains(command), "{findings}");
+    }
+    assert!(findings.contains("attribute team") && !findings.contains("team exists"));
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_gets_only_its_default_neither_loses_a_flag_nor_protects_it() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let count = json!({"flag": "a", "result": "not_found", "default": false, "count": 1});
+    report(&api, "web", json!([count])).await;
+    let review = api.post("/v1/changes:review", archive()).await.ok();
+    assert!(review.text.contains("web keeps false"), "{}", review.text);
+    assert_eq!(review.json.get("losses"), None);
     node.shutdown().await;
 }

@@ -176,5 +176,10 @@ async fn doctor_does_not_advise_serving_a_flag_that_waits() {
     assert!(advises().await);
     act(&api, &format!("{PROD}/flags/new:enable?{ONCE}")).await;
     assert!(!advises().await);
+    // A default of true has launched it already.
+    let counts = json!([{"flag": "new", "result": "not_found", "default": true, "count": 7}]);
+    let report = json!({"flags": [], "counts": counts});
+    api.post(&format!("{PROD}/usage"), report).await;
+    assert!(advises().await);
     node.shutdown().await;
 }

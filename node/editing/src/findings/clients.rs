@@ -248,7 +248,8 @@ pub fn differing_defaults(
              but false in {with_false}"
         );
         let mut finding = Severity::Warning.finding("defaults", text).with_remedy(
-            "Use one default, or they disagree when the flag is removed or a process starts in an outage.",
+            "Use one default, or they disagree when the flag is removed \
+             or a process starts in an outage.",
         );
         finding.flag = Some((*flag).into());
         found.push(finding);
@@ -274,7 +275,11 @@ fn explained(env: &str, mistake: &Mistake) -> (String, String) {
             format!(
                 "gets its default for {flag}, which is archived, has no policy here, or is outside its application"
             ),
-            "Serve the flag to it, or remove the flag from its code.".into(),
+            format!(
+                "Serve the flag to it, or remove the flag from its code. Before a launch, \
+                 this gives everyone the off value: pennon flag disable {} --env {env}",
+                argument(flag)
+            ),
         ),
         "not_found" => (
             format!("reads {flag}, which does not exist"),
@@ -293,16 +298,14 @@ fn explained(env: &str, mistake: &Mistake) -> (String, String) {
             let others = mistake.other_flags.map_or(String::new(), |count| {
                 format!(" and {}", counted(count, "other flag"))
             });
-            (
-                format!("evaluates {flag}{others} without the attribute {attribute}"),
-                format!(
-                    "Supply the attribute; splits and kill switches for some subjects do not work without it. \
-                     If it is optional and a rule compares it, this changes no result for that rule: \
-                     pennon rule edit {} RULE --env {env} --and {}",
-                    argument(flag),
-                    argument(&format!("{attribute} exists"))
-                ),
-            )
+            let mut remedy = "Supply the attribute, which rules, splits \
+                              and kill switches for some subjects need."
+                .to_owned();
+            if let Some(command) = &mistake.if_optional {
+                remedy += &format!(" If it is optional, this changes no result: {command}");
+            }
+            let what = format!("evaluates {flag}{others} without the attribute {attribute}");
+            (what, remedy)
         }
         _ => (
             format!("evaluates {flag} with an attribute {attribute} of the wrong type"),

@@ -153,7 +153,8 @@ impl Census {
                     format!("cannot be compared with {}: {names}", deployment.version)
                 }
                 ProgramAge::Missing => format!(
-                    "no version from {names}; set service_version or OpenTelemetry's service.version"
+                    "no version from {names}; \
+                     set service_version or OpenTelemetry's service.version"
                 ),
             });
         }
@@ -167,7 +168,7 @@ impl Census {
         if !absent.unreplaced.is_empty() {
             lasting.push(format!(
                 "gone without a goodbye, and may still run: {}; \
-                 if they have ended, run pennon clients forget --service {}",
+                 if they have ended, run pennon clients forget --service {} --env {environment}",
                 names(&absent.unreplaced),
                 argument(service)
             ));
@@ -266,7 +267,8 @@ impl Census {
         let relays = Vec::from_iter(relays.map(|relay| relay.id().to_owned()));
         if !relays.is_empty() {
             holds.push(format!(
-                "{} out of contact: {}; if gone for good, use pennon clients forget --relay",
+                "{} out of contact: {}; if gone for good, \
+                 run pennon clients forget --relay NAME --env {environment}",
                 counted(relays.len(), "relay"),
                 some_of(&relays, NAMED_MAX)
             ));

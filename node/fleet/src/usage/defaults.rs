@@ -30,8 +30,12 @@ pub fn default_series<'a>(
     // The previous release could not read a ledger with this result.
     let is_storable = view.level() >= FEATURE_LEVEL;
     // A key that does not exist has no review, and would use up the room for unknown keys twice as fast.
-    let is_found = matches!(read.result, ReadResult::Variant | ReadResult::Default);
-    if !is_storable || !is_found {
+    let exists = match read.result {
+        ReadResult::Variant | ReadResult::Default => true,
+        ReadResult::NotFound => view.object(&ObjectId::flag(read.flag)).is_some(),
+        _ => false,
+    };
+    if !is_storable || !exists {
         return None;
     }
     Some(Series {
@@ -82,7 +86,9 @@ impl Summary {
                 unknown.push(service.to_owned());
                 continue;
             };
-            let gets = single.as_ref().or(received.get(service));
+            // One that has received no variant lately has its default already.
+            let gets = received.get(service);
+            let gets = gets.map(|received| single.as_ref().unwrap_or(received));
             match Vec::from_iter(defaults.iter().copied())[..] {
                 [default] if gets.is_some_and(|gets| gets.contains(&!default)) => {
                     let is_partial = gets.is_some_and(|gets| gets.contains(&default));

@@ -132,6 +132,7 @@ impl Gathered {
         let own = self.summary.totals.range(first..);
         own.take_while(|(series, _)| series.flag == flag)
             .filter(|(series, _)| series.result != ReadResult::NotFound)
+            .filter(|(series, _)| series.result != ReadResult::CallerDefault)
             .filter_map(|(_, services)| services.get(service))
             .any(|total| total.last_ms > since_ms)
     }

@@ -36,8 +36,9 @@ impl ResultsJob {
             results.warnings = messages;
         }
         results.warn(Code::BulkReaders.warning(format!(
-            "{} read all flags at once during this test; that records no exposure, unless the request \
-             has the header Pennon-Record: assigned, or {} is also read by its key",
+            "{} read all flags at once during this test; that records no exposure, \
+             unless the request has the header Pennon-Record: assigned, \
+             or {} is also read by its key",
             some_of(&services, NAMED_MAX),
             self.config.flag
         )));

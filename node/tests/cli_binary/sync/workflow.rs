@@ -80,7 +80,8 @@ impl Repository {
     fn commit_on(&self, branch: &str) -> String {
         let script = format!(
             "cd origin; git checkout -q -B {branch} $(git rev-parse -q --verify main || true)
-            rm -rf flags; cp -R ../main flags; git add -A; git commit -q -m edit; git rev-parse HEAD"
+            rm -rf flags; cp -R ../main flags
+            git add -A; git commit -q -m edit; git rev-parse HEAD"
         );
         self.shell(&script, &[]).exits(0).out.trim().to_owned()
     }

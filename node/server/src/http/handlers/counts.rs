@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::findings::optional_attributes;
 use pennon_editing::removals::is_served;
 use pennon_editing::stored::served_policy;
 use pennon_evaluator::{EnvironmentKey, HOST};
@@ -259,19 +260,21 @@ pub(super) fn mistakes(
         let edited_ms = edits.max().unwrap_or(0);
         let is_found_now =
             series.result == ReadResult::NotFound && is_served(view, environment, flag);
-        // Code is deployed ahead of its launch, and serving the flag now would be the mistake.
-        let awaits_launch = || {
-            let mut pending = view.pending_on(&objects[1]);
-            pending.any(|(_, change)| change.writes.iter().any(PendingWrite::enables))
+        // Code is deployed ahead of its launch, which is no mistake unless its default launches the feature at once.
+        let mut pending = view.pending_on(&objects[1]);
+        let awaits_launch = series.result == ReadResult::NotFound
+            && !is_found_now
+            && pending.any(|(_, change)| change.writes.iter().any(PendingWrite::enables));
+        let is_intended = |service: &str| {
+            let defaults = || summary.defaults(flag).remove(service);
+            awaits_launch && !defaults().is_some_and(|own| own.contains(&true))
         };
-        if series.result == ReadResult::NotFound && !is_found_now && awaits_launch() {
-            continue;
-        }
         let recent = services.iter().filter(|(service, total)| {
             // The next report after a fix still has reads from before it.
             let may_be_fixed =
                 total.first_ms <= edited_ms || is_found_now && !is_hidden(flag, service);
             total.last_ms + MISTAKE_AGE_MAX_MS >= now_ms
+                && !is_intended(service)
                 && !(may_be_fixed && total.last_ms < edited_ms + REPORT_DELAY_MS)
         });
         found.extend(recent.map(|(service, total)| (series, service, total)));
@@ -309,6 +312,11 @@ pub(super) fn mistakes(
                     None
                 } else {
                     nearest(view, &series.flag)
+                },
+                if_optional: match series.result {
+                    ReadResult::MissingAttribute =>
+                        optional_attributes::command(view, environment, &series.flag, &series.name),
+                    _ => None,
                 },
                 other_flags: (*other_flags > 0).then_some(*other_flags),
                 reads: reader(service, series, total)

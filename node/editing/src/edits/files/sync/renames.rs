@@ -57,7 +57,8 @@ impl Planner<'_> {
             }
             self.plan.notes.push(format!(
                 "the directory {name} has these files too; \
-                 if it no longer exists, because this is its new name, add it as \"was\" to pennon.json"
+                 if it no longer exists, because this is its new name, \
+                 add it as \"was\" to pennon.json"
             ));
         }
     }
