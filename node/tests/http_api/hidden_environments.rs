@@ -177,6 +177,12 @@ fn bodies(method: &str, template: &str) -> Vec<Value> {
         (_, "{*flag}" | "flags" | "page-reports") => vec![json!({"context": {}})],
         (_, "events" | "exposures" | "check") => vec![json!({"events": []})],
         (_, "rollout") => vec![json!({"steps": [10, 100], "every_seconds": 60, "variant": "on"})],
+        (_, "estimate") => {
+            let metrics = ["buy"];
+            vec![
+                json!({"flag": "killed", "control": "off", "metrics": metrics, "target_effect": 0.1}),
+            ]
+        }
         (_, "enable-for") => {
             vec![json!({"when": [{"attribute": "platform", "op": "in", "values": ["ios"]}]})]
         }
