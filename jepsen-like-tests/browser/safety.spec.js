@@ -35,6 +35,8 @@ test(
     await expect(ui.field('Reason')).toHaveValue('canary');
     await ui.fill('Apply later', '2999-01-05T09:00');
     await ui.click('Cancel');
+    // A form ignores a click until it has finished with the last one.
+    await expect(page.locator('form[aria-busy]')).toHaveCount(0);
     await ui.click('Review and save');
     await ui.click('Review overwriting their change');
     await expect(ui.field('Apply later')).toHaveValue('2999-01-05T09:00');

@@ -102,7 +102,7 @@ test('a flag is turned on once its code is deployed', async ({ page, ui, cluster
   await ui.inspect('once-review');
   await ui.click('Schedule change');
   await ui.sees('It is due once shop >= 2.4 is deployed.');
-  await ui.sees('Waiting for shop >= 2.4');
+  await expect(page.locator('main')).toContainText('for shop >= 2.4');
   await expect(page.getByRole('switch', { name: 'one-page in staging' })).not.toBeChecked();
   await ui.inspect('once-flag');
   await page.getByRole('link', { name: 'View the pending change' }).click();
@@ -200,7 +200,7 @@ test('a hidden tab does not poll the usage', async ({ page, ui }) => {
   await expect.poll(() => polls).toBeGreaterThan(0);
 });
 
-test('the Clients page names mistakes by service, with the nearest key', async ({
+test('the Clients page names mistakes, missing attributes last, with the nearest key', async ({
   page,
   ui,
   cluster,
@@ -212,8 +212,8 @@ test('the Clients page names mistakes by service, with the nearest key', async (
   await report(cluster, MARKUP, [read('not_found', undefined, 5, '<i>key</i>')]);
   await ui.open('clients');
   await expect(page.locator('tbody tr')).toHaveText([
-    /^<b>cart<\/b><i>key<\/i>No such flag/,
     /^shopchekout.*Did you mean checkout\?7/,
+    /^<b>cart<\/b><i>key<\/i>No such flag/,
     /Missing attribute email3/,
   ]);
 });

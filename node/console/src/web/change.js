@@ -250,8 +250,7 @@ export function change(plan) {
           `Apply later (${plan.needsTime ? '' : 'optional; '}${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`,
           later,
         ),
-      plan.takesOnce &&
-        h('label', null, 'Apply once deployed (optional; service >= version)', once),
+      plan.takesOnce && h('label', null, 'Apply once deployed (optional)', once),
       acceptances,
     );
     const submit = async (event) => {
