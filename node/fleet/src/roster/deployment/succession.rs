@@ -2,10 +2,14 @@
 //!
 //! Each start replaces one end. The ends that hold nothing, such as goodbyes, choose first. Otherwise the replacements of
 //! nine hosts would also stand for a tenth that the deployment never reached.
+//!
+//! A process that fell silent may run on a host that is cut off, and a start elsewhere may be a scale-up. So only a start
+//! on its own host replaces it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{is_running, version_of};
+use crate::protocol::sessions::Presence;
 use crate::roster::RECENT_MS;
 use crate::roster::census::Client;
 
@@ -22,7 +26,12 @@ pub(super) fn replacements(
     if !ended.iter().any(|at| holds(processes[*at])) {
         return found;
     }
-    ended.sort_by_cached_key(|at| (holds(processes[*at]), processes[*at].heard_ms()));
+    let needs_own_host = |old: &Client| holds(old) && old.session.presence != Presence::Closed;
+    // Of those that hold it, the ones with the fewest candidates choose first.
+    ended.sort_by_cached_key(|at| {
+        let old = processes[*at];
+        (holds(old), !needs_own_host(old), old.heard_ms())
+    });
     let starts = processes.iter().map(|one| one.session.started_ms());
     let mut unused = BTreeSet::from_iter(starts.zip(0_usize..));
     for at in ended {
@@ -34,7 +43,10 @@ pub(super) fn replacements(
         };
         let later = unused.range((old.session.started_ms() + 1, 0)..);
         let mut in_time = later.take_while(|(started_ms, _)| *started_ms <= latest_ms);
-        let next = in_time.find(|(_, next)| can_replace(processes[*next], old));
+        let next = in_time.find(|(_, next)| {
+            let next = processes[*next];
+            can_replace(next, old) && (!needs_own_host(old) || has_same_host(next, old))
+        });
         let next = next.copied();
         if let Some(start) = next {
             unused.remove(&start);
@@ -57,8 +69,11 @@ fn can_replace(next: &Client, old: &Client) -> bool {
         return false;
     }
     // Two processes of one version that run together are siblings, unless one is the restart of the other.
-    let host = &old.profile().host;
-    let is_restart =
-        host.is_some() && *host == next.profile().host && started_ms + NOTICE_MS >= ended_ms;
+    let is_restart = has_same_host(next, old) && started_ms + NOTICE_MS >= ended_ms;
     is_restart || version_of(next) != version_of(old)
+}
+
+fn has_same_host(one: &Client, other: &Client) -> bool {
+    let host = &one.profile().host;
+    host.is_some() && *host == other.profile().host
 }

@@ -26,6 +26,14 @@ fn start(world: &World, id: &str, version: &str) -> Process {
     world.start_with(None, id, shop(version))
 }
 
+fn on_host(world: &World, host: &str, version: &str) -> Process {
+    let profile = Profile {
+        host: Some(host.into()),
+        ..shop(version)
+    };
+    world.start_with(None, host, profile)
+}
+
 fn progress(world: &mut World, minutes: u64) -> Progress {
     world.wait(minutes).progress(&production(), &deployment())
 }
@@ -124,13 +132,6 @@ fn a_killed_process_is_replaced_by_one_that_started_beside_it() {
 #[test]
 fn a_deploy_that_misses_one_host_does_not_replace_it() {
     let mut world = world();
-    let on_host = |world: &World, host: &str, version| {
-        let profile = Profile {
-            host: Some(host.into()),
-            ..shop(version)
-        };
-        world.start_with(None, host, profile)
-    };
     let [missed, reached] = ["a", "b"].map(|host| on_host(&world, host, "2.3.9"));
     world.wait(60);
     missed.fall_silent();
@@ -143,6 +144,18 @@ fn a_deploy_that_misses_one_host_does_not_replace_it() {
     for minutes in [11, 2 * DAY, 2 * DAY] {
         assert!(holds(&mut world, minutes).contains("may still run: a (2.3.9)"));
     }
+}
+
+#[test]
+fn a_host_that_is_cut_off_is_replaced_only_by_a_process_on_that_host() {
+    let mut world = world();
+    on_host(&world, "a", "2.3.9").fall_silent();
+    world.wait(5);
+    let _added = on_host(&world, "b", "2.4.0");
+    assert!(holds(&mut world, 60).contains("may still run: a (2.3.9)"));
+    let _deployed = on_host(&world, "a", "2.4.0");
+    assert!(holds(&mut world, 9).starts_with("replaced without a goodbye"));
+    assert_eq!(holds(&mut world, 2), "");
 }
 
 #[test]
