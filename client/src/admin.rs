@@ -139,12 +139,12 @@ pub use self::pages::{Page, Pages, Responses};
 pub use self::receipts::{Ack, Delivery, EnvironmentStatus, FlagStatus, Receipts, Seen};
 pub use self::snapshot::EnvironmentSnapshot;
 pub use self::tokens::NewToken;
-#[doc(hidden)]
-pub use self::tokens::RenewedToken;
 pub use crate::api::{
     Cluster, Expected, Laggard, LaggardState, LastChange, List, Member, MemberChanged, NodePart,
     Object, Replaced, Role, Trace,
 };
+#[doc(hidden)]
+pub use crate::net::token::RenewedToken;
 
 /// The header by which nodes recognize a retried write.
 pub const HEADER_IDEMPOTENCY_KEY: &str = "Idempotency-Key";

@@ -31,7 +31,7 @@ use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::net::proxy::ProxyConnector;
 #[cfg(feature = "tls")]
 use crate::net::tls::{Roots, Tls};
-use crate::net::token::Token;
+use crate::net::token::{RenewedToken, Token};
 use crate::platform::clock::{BootClock, Clock};
 use crate::platform::logging::emit;
 use crate::platform::process::{Instance, host_name, program_name};
@@ -216,6 +216,13 @@ impl ClientBuilder {
     /// rejects the token, so a token can be rotated without a restart. If the file cannot be read now, starting fails.
     pub fn token_file(mut self, path: impl AsRef<Path>) -> ClientBuilder {
         self.token = Token::from_file(path.as_ref());
+        self
+    }
+
+    /// Asks for the token's latest text whenever a node rejects it. Call it after [`ClientBuilder::token`].
+    #[doc(hidden)]
+    pub fn renewed_token(mut self, renewed: RenewedToken) -> ClientBuilder {
+        self.token = self.token.map(|token| token.renewed_by(renewed));
         self
     }
 

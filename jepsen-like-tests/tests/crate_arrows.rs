@@ -104,6 +104,19 @@ const TIME_OF_DAY: &[(&str, &str)] = &[
         "reads a relative time",
     ),
     ("node/server/src/plane.rs", "supplies $now"),
+    (
+        "node/server/src/http/framework/dispatch.rs",
+        "writes the Date header",
+    ),
+    (
+        "node/server/src/http/handlers/backup.rs",
+        "reports the time of a backup",
+    ),
+    (
+        "node/server/src/workloads/replicated.rs",
+        "compares the times of fetches",
+    ),
+    ("node/src/cli/commands/backup/series.rs", "names a backup"),
     ("node/server/src/relay/outbox.rs", "timestamps exposures"),
     (
         "node/fleet/src/roster/sessions.rs",

@@ -237,7 +237,6 @@ async fn start(to: &Path, snapshot_every: u64, features: Features) -> Result<Raf
         cluster: ClusterId::new(CLUSTER),
         options: RaftOptions {
             snapshot_every,
-            keep_behind_snapshot: 3,
             ..RaftOptions::default()
         },
         log: Arc::new(log),

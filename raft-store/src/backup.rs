@@ -23,15 +23,16 @@ use pennon_evaluator::Version;
 
 use crate::consensus::raft::Member;
 use crate::consensus::state_machine::{
-    apply_to, head_of, header_of, load_machine, membership_of, refill, write_records,
+    apply_to, head_of, header_of, history_records, load_machine, membership_of, refill,
+    write_records,
 };
 use crate::consensus::types::{StoredMembership, from_log, raft_log_id};
 use crate::exposures::{ExposureOptions, Exposures, Loss, LossCause, UsagePart};
-use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
+use crate::history::{History, HistoryOptions, Keep, MemoryHistory, spared};
 use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
 use crate::model::level::{Features, TooOld};
-use crate::model::values::{Predecessor, Webhook};
+use crate::model::values::{IssuerKeys, PendingChange, Predecessor, Webhook};
 use crate::plan::{Operation, RequestedWrite};
 use crate::storage::directory;
 use crate::storage::disk::{Disk, MemoryDisk, Open, Space, read_whole};
@@ -104,11 +105,11 @@ impl Backup {
     /// # Errors
     /// Whatever the disk says.
     pub fn history_len(&self) -> io::Result<usize> {
-        let history = MemoryHistory::new(HistoryOptions::default());
-        let applied = self.machine.applied().map_or(0, |id| id.index);
-        history.keep(Keep::by(&self.machine));
-        refill(&history, applied, &self.reader)?;
-        Ok(history.extent(&[])?.of_all as usize)
+        let mut len = 0;
+        for record in history_records(&self.reader) {
+            len += usize::from(record?.version != spared::VERSION);
+        }
+        Ok(len)
     }
 
     /// The length of the file, in bytes.
@@ -179,7 +180,7 @@ pub struct FirstNode {
 }
 
 /// What became of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Recovered {
     /// The old cluster.
     pub old_cluster: ClusterId,
@@ -187,6 +188,8 @@ pub struct Recovered {
     pub old_version: Version,
     /// The first version of the new one.
     pub version: Version,
+    /// Its open changes by key, oldest first.
+    pub open_changes: Vec<(Arc<str>, Arc<PendingChange>)>,
 }
 
 /// Makes the data directory of a new cluster of one node. The identity comes last: a directory
@@ -315,6 +318,7 @@ impl<'a> Remains<'a> {
         let damage = recover_events(source, to, first)?;
         if let Source::Node(disk) = source {
             copy_directory(disk.as_ref(), to.as_ref(), Webhook::QUEUE_DIRECTORY)?;
+            copy_directory(disk.as_ref(), to.as_ref(), IssuerKeys::DIRECTORY)?;
         }
         let identity = Identity::new(
             Some(first.cluster.get()),
@@ -322,7 +326,11 @@ impl<'a> Remains<'a> {
             first.member.name.as_str(),
         );
         identity.save(to.as_ref()).map_err(io::Error::other)?;
+        let open = machine.unfinished().filter(|(_, one)| one.state.is_open());
+        let mut open_changes = Vec::from_iter(open.map(|(key, one)| (key.clone(), one.clone())));
+        open_changes.sort_by_key(|(_, change)| change.created());
         let recovered = Recovered {
+            open_changes,
             old_cluster,
             old_version,
             version,

@@ -19,6 +19,8 @@ pub use crate::model::line::Line;
 
 /// Lines read at a time on the way back to a large value.
 const WALK_LEN: usize = 32;
+/// Lines read at each step of a bisection.
+const PROBE_LEN: usize = 16;
 
 /// Reads the history of a node. All calls may block.
 #[derive(Clone)]
@@ -65,6 +67,43 @@ impl Changes {
             None => self.history.latest(before, limit)?,
         };
         records.iter().map(read).collect()
+    }
+
+    /// The objects with this key that have a retained change, also deleted ones.
+    ///
+    /// # Errors
+    /// When `state/` cannot be read.
+    pub fn objects_with_key(&self, key: &str) -> io::Result<Vec<ObjectId>> {
+        let mut objects = Vec::new();
+        for object in self.history.objects_ending_with(key.as_bytes())? {
+            for record in self.history.of_object(&object, None, 1)? {
+                objects.push(read(&record)?.change.object);
+            }
+        }
+        objects.retain(|object| object.key() == key);
+        Ok(objects)
+    }
+
+    /// A version from which on no change before `below` is from before this time. It is found by bisection, and is a
+    /// little too high.
+    ///
+    /// # Errors
+    /// When `state/` cannot be read.
+    pub fn end_of_time(&self, time_ms: u64, below: Version) -> io::Result<Version> {
+        let (mut low, mut high) = (0, below);
+        let mut probe = below;
+        while low + 1 < high.get() {
+            // One line could be from a moment with a wrong clock, and would then hide the correct ones around it.
+            let lines = self.lines(None, Some(probe), PROBE_LEN)?;
+            let are_later = lines.iter().all(|line| line.change.time_ms >= time_ms);
+            match lines.last() {
+                Some(oldest) if are_later => high = oldest.change.version,
+                _ if probe == below => break,
+                _ => low = probe.get(),
+            }
+            probe = Version::new(low.midpoint(high.get())).unwrap_or(high);
+        }
+        Ok(high)
     }
 
     /// The change of a line, with its value.
@@ -207,9 +246,7 @@ impl Changes {
 
     /// What stays of an object's trimmed changes.
     pub fn spared(&self, object: &ObjectId) -> io::Result<Spared> {
-        self.history
-            .spared(&object.history_key())?
-            .map_or(Ok(Spared::default()), |body| spared::decode(&body))
+        spared::read(&*self.history, &object.history_key())
     }
 
     /// `None` until the cluster is raised to the floor.

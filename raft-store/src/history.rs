@@ -278,6 +278,12 @@ pub trait History: Send + Sync + 'static {
     /// As [`History::of_object`].
     fn latest(&self, before: Option<u64>, limit: usize) -> io::Result<Vec<HistoryRecord>>;
 
+    /// The objects that have a record and end with these bytes. Sees everything recorded before the call.
+    ///
+    /// # Errors
+    /// As [`History::of_object`].
+    fn objects_ending_with(&self, suffix: &[u8]) -> io::Result<Vec<Vec<u8>>>;
+
     /// What stays of an object's trimmed records.
     fn spared(&self, _object: &[u8]) -> io::Result<Option<Bytes>> {
         Ok(None)

@@ -18,6 +18,7 @@ mod applied_files;
 mod derived;
 mod excerpt;
 mod gates;
+mod issuer_keys;
 mod large;
 mod packed;
 mod policies;
@@ -372,6 +373,9 @@ impl Machine {
     pub(crate) fn remember(&mut self, origin: &Origin, outcome: &Outcome) {
         if let Some(request) = &origin.request {
             (self.window).remember(request.clone(), self.time_ms, outcome.clone());
+            if self.level >= level::FEATURE_LEVEL {
+                self.window.shorten();
+            }
         }
     }
 

@@ -431,6 +431,7 @@ impl DraftBatch {
             self.check_alone(&next, &decided, write, &limits, restores)?;
         }
         tokens::check(&self.machine, &next, &decided)?;
+        tokens::check_way_in(&self.machine, &next, request, &decided)?;
         self.check_quotas(&next, &limits)?;
         decided.compiled = self.compile(&next, &decided, &limits)?;
         // Nothing is proposed that a member cannot read (I4).

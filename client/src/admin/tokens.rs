@@ -7,7 +7,6 @@
 //! [`Collection`](super::Collection).
 
 use std::fmt;
-use std::sync::Arc;
 
 use pennon_evaluator::{SecretHash, TokenId, TokenKind, Version};
 use rand::rngs::StdRng;
@@ -16,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::{Admin, Expected, Resource, Written};
 use crate::error::Error;
+use crate::net::token::RenewedToken;
 
 /// Of what ids are made.
 const LETTERS: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
@@ -121,28 +121,6 @@ impl fmt::Debug for NewToken {
             .field("kind", &self.kind)
             .field("environments", &self.environments)
             .finish_non_exhaustive()
-    }
-}
-
-/// Gives the latest text of a token that is replaced before it expires. With `None`, the first text is used.
-#[doc(hidden)]
-#[derive(Clone)]
-pub struct RenewedToken(Arc<dyn Fn() -> Option<String> + Send + Sync>);
-
-#[allow(missing_docs, reason = "only for the CLI")]
-impl RenewedToken {
-    pub fn new(current: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(current))
-    }
-
-    pub fn current(&self) -> Option<String> {
-        (self.0)()
-    }
-}
-
-impl fmt::Debug for RenewedToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("RenewedToken(…)")
     }
 }
 

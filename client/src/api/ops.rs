@@ -222,13 +222,13 @@ operations! {
         new(pending: &str) -> PendingWritten { reason: &'a str };
     /// Resumes a paused or suspended change.
     ResumePending "resumePending": Action Post "/v1/pending-changes/{pending}:resume"
-        new(pending: &str) -> PendingWritten { reason: &'a str };
+        new(pending: &str) -> PendingWritten { reason: &'a str, recovered: bool };
     /// Moves a change that has not started to the RFC 3339 time `at`.
     MovePending "movePending": Action Post "/v1/pending-changes/{pending}:move"
         new(pending: &str) -> PendingWritten { at: &'a str, reason: &'a str };
     /// Lists what is wrong, with remedies.
     ListFindings "listFindings": Read Get "/v1/findings"
-        new() -> FindingList { environment: &'a str };
+        new() -> FindingList { environment: &'a str, check: &'a str };
     /// Lists pending changes in the order of their times, with what each does.
     GetAgenda "getAgenda": Read Get "/v1/agenda"
         new() -> Agenda { environment: &'a str, flag: &'a str };

@@ -113,6 +113,8 @@ api_types! {
         text?: String,
         /// The CSV column of the keys.
         column?: String,
+        /// With `add`: also removes the included keys that are not given.
+        replace?: bool,
         /// Creates the segment in this project, or moves it there.
         project?: String,
     }

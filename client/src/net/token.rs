@@ -1,7 +1,9 @@
 //! The client's token. One that comes from a file is read again when a node rejects it.
 
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
@@ -18,13 +20,49 @@ const FILE_LEN_MAX: u64 = 64 << 10;
 #[derive(Clone, Default)]
 pub(crate) struct Token {
     header: Option<HeaderValue>,
-    file: Option<PathBuf>,
+    source: Option<Source>,
     read_at: Duration,
     /// Whether the last read failed, so that it is logged once.
     is_unreadable: bool,
 }
 
+/// Gives the latest text of a token that is replaced before it expires. With `None`, the first text is used.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct RenewedToken(Arc<dyn Fn() -> Option<String> + Send + Sync>);
+
+#[allow(missing_docs, reason = "only for the CLI")]
+impl RenewedToken {
+    pub fn new(current: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(current))
+    }
+
+    pub fn current(&self) -> Option<String> {
+        (self.0)()
+    }
+}
+
+impl fmt::Debug for RenewedToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RenewedToken(…)")
+    }
+}
+
+/// Where a later text of the token comes from.
+#[derive(Clone)]
+enum Source {
+    File(PathBuf),
+    Renewed(RenewedToken),
+}
+
 impl Token {
+    pub(crate) fn renewed_by(self, renewed: RenewedToken) -> Token {
+        Token {
+            source: Some(Source::Renewed(renewed)),
+            ..self
+        }
+    }
+
     pub(crate) fn from_text(text: &str) -> Result<Token, Error> {
         Ok(Token {
             header: Some(bearer(trimmed(text))?),
@@ -34,10 +72,11 @@ impl Token {
 
     /// An empty file gives no token yet.
     pub(crate) fn from_file(path: &Path) -> Result<Token, Error> {
+        // Absolute, because daemons change their directory. A pipe can be read only once.
+        let file = std::path::absolute(path).ok().filter(|path| path.is_file());
         Ok(Token {
             header: read(path)?,
-            // Absolute, because daemons change their directory. A pipe can be read only once.
-            file: std::path::absolute(path).ok().filter(|path| path.is_file()),
+            source: file.map(Source::File),
             ..Token::default()
         })
     }
@@ -50,17 +89,23 @@ impl Token {
     /// When to read the file next if the token stays rejected.
     pub(crate) fn reload_at(&self) -> Option<Duration> {
         let at = self.read_at.saturating_add(READ_INTERVAL);
-        self.file.as_ref().map(|_| at)
+        self.source.as_ref().map(|_| at)
     }
 
     /// Reads the file again, and returns whether the token changed.
     pub(crate) fn reload(&mut self, now: Duration) -> bool {
-        let Some(path) = &self.file else {
-            return false;
+        let header = match &self.source {
+            None => return false,
+            Some(Source::File(path)) => {
+                let empty = || Error::settings(format!("token file {path:?} is empty"));
+                read(path).and_then(|header| header.ok_or_else(empty))
+            }
+            Some(Source::Renewed(renewed)) => match renewed.current() {
+                Some(text) => bearer(trimmed(&text)),
+                None => Err(Error::settings("the token cannot be renewed")),
+            },
         };
         self.read_at = now;
-        let empty = || Error::settings(format!("token file {path:?} is empty"));
-        let header = read(path).and_then(|header| header.ok_or_else(empty));
         let was_unreadable = std::mem::replace(&mut self.is_unreadable, header.is_err());
         match header {
             Ok(header) => self.header.replace(header) != self.header,

@@ -177,6 +177,19 @@ impl SecretHash {
         SecretHash(hmac_sha256::Hash::hash(text.as_bytes()))
     }
 
+    /// The hash of a token without a secret. Its first 64 bits are zero, which takes too long to find a text for. The
+    /// others stay, because the credentials of streams are derived from them.
+    #[must_use]
+    pub fn without_secret(mut self) -> SecretHash {
+        self.0[..8].fill(0);
+        self
+    }
+
+    /// Whether anybody can know a text with this hash.
+    pub fn has_secret(&self) -> bool {
+        self.prefix() != 0
+    }
+
     /// The first 64 bits.
     pub fn prefix(&self) -> u64 {
         u64::from_be_bytes(std::array::from_fn(|at| self.0[at]))

@@ -62,7 +62,6 @@ fn calm() -> Parameters {
             election_min: Duration::from_millis(300),
             election_max: Duration::from_millis(600),
             snapshot_every: 20_000,
-            keep_behind_snapshot: 20_000,
         },
         segment_bytes: 1 << 20,
         min_free: 256 << 10,

@@ -143,7 +143,6 @@ impl Parameters {
             seconds: START_MS / 1_000,
             raft: RaftOptions {
                 snapshot_every: self.raft.snapshot_every,
-                keep_behind_snapshot: self.raft.keep_behind_snapshot,
                 ..RaftOptions::default()
             },
             // Faults here outlast the time for which few events are held.

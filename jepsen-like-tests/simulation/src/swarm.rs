@@ -362,7 +362,7 @@ impl fmt::Display for Parameters {
         let raft = &self.raft;
         write!(
             f,
-            "seed {}, {} s, {} nodes, heartbeat {:?}, elections {:?} to {:?}, a snapshot every {} keeping {}, segments of {} KiB, \
+            "seed {}, {} s, {} nodes, heartbeat {:?}, elections {:?} to {:?}, a snapshot every {}, segments of {} KiB, \
              {} exposures, syncs {:?} ms, delay {:?} ms, {} clients on {}+{} registers every {:?}{}, {} applications with a bound of {} ms, {}",
             self.seed,
             self.seconds,
@@ -371,7 +371,6 @@ impl fmt::Display for Parameters {
             raft.election_min,
             raft.election_max,
             raft.snapshot_every,
-            raft.keep_behind_snapshot,
             self.segment_bytes >> 10,
             self.exposures_held,
             self.sync_ms,
@@ -408,8 +407,9 @@ impl Parameters {
             election_min,
             election_max: election_min + ms(random, 100..500),
             snapshot_every: pick(random, &[10, 50, 200, 1000, 20_000], 50),
-            keep_behind_snapshot: pick(random, &[0, 1, 10, 100], 10),
         };
+        // Without this draw, every recorded seed would get other faults.
+        pick(random, &[0, 1, 10, 100], 10);
         let (common, rare) = Kind::ALL.split_at(COMMON_LEN);
         let apart = &mut StdRng::seed_from_u64(seed ^ 0x7261_7265_0000_0000);
         let mut chosen: BTreeSet<Kind> = common
@@ -429,7 +429,6 @@ impl Parameters {
         let raft = match chosen.contains(&Kind::WorstDay) {
             true => RaftOptions {
                 snapshot_every: raft.snapshot_every,
-                keep_behind_snapshot: raft.keep_behind_snapshot,
                 ..RaftOptions::default()
             },
             false => raft,

@@ -125,6 +125,7 @@ impl Released {
             return Err(answer.shown());
         }
         let mut body = answer.json();
+        remove_recovery(&mut body, &exchange.response);
         remove_guard_reports(&mut body);
         remove_credentials(&mut body);
         // After the last change come only versions without any, which depend on the release that starts the node.
@@ -135,6 +136,36 @@ impl Released {
         }
         let served = body.pointer(&exchange.pointer).unwrap_or(&Value::Null);
         compare("", &exchange.response, served)
+    }
+}
+
+/// A recovery from a backup suspends the open changes. This takes that back in a list of them, and in the newest lines
+/// of the audit log, so that everything else about those changes is still compared.
+fn remove_recovery(served: &mut Value, recorded: &Value) {
+    let Some(items) = served.get_mut("items").and_then(Value::as_array_mut) else {
+        return;
+    };
+    let is_audit_line = |item: &Value| item["op"].is_string();
+    items.retain(|item| !(is_audit_line(item) && item["after"]["suspended_by_recovery"] == true));
+    for (at, item) in items.iter_mut().enumerate() {
+        if item["value"]["suspended_by_recovery"] != true {
+            continue;
+        }
+        let before = &recorded["items"][at];
+        assert_eq!(item["value"]["state"], "suspended");
+        for name in ["version", "updated_at", "updated_by"] {
+            item[name] = before[name].clone();
+        }
+        let change = item["value"].as_object_mut().unwrap();
+        change.remove("suspended_by_recovery");
+        for name in ["state", "held"] {
+            if let Some(value) = before["value"].get(name) {
+                change.insert(name.into(), value.clone());
+            }
+        }
+        let timeline = change["timeline"].as_array_mut().unwrap();
+        let suspension = timeline.iter().rposition(|one| one["event"] == "suspended");
+        timeline.remove(suspension.unwrap());
     }
 }
 

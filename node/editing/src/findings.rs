@@ -103,33 +103,71 @@ pub fn policies(found: Vec<Finding>) -> Vec<Finding> {
     or_good(found, "policies", "no warnings in stored policies".into())
 }
 
-/// The probable mistakes in stored objects at one version.
+/// The probable mistakes in stored objects. Those of an environment are kept until it or a shared object changes.
 #[derive(Default)]
 pub struct StoredWarnings {
+    /// Each with the revisions of the shared objects and of its own.
+    by_scope: BTreeMap<Option<EnvironmentKey>, ([Revision; 2], Vec<Finding>)>,
+    /// That of the shared objects, which every scope needs, at one version.
+    shared: (Version, Revision),
+}
+
+/// Changes with every write of some objects: a put raises the version, and a deletion lowers the count.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct Revision {
+    count: usize,
     version: Version,
-    by_scope: BTreeMap<Option<EnvironmentKey>, Vec<Finding>>,
+}
+
+impl Revision {
+    fn of(view: &Machine, scope: Option<&EnvironmentKey>) -> Self {
+        let mut revision = Self::default();
+        for kind in checked_kinds(scope) {
+            for (_, object) in view.objects(kind, scope, None) {
+                revision.count += 1;
+                revision.version = revision.version.max(object.version);
+            }
+        }
+        revision
+    }
+}
+
+fn checked_kinds(scope: Option<&EnvironmentKey>) -> impl Iterator<Item = Kind> {
+    let checked = KINDS.iter().filter(move |spec| {
+        spec.exported && !spec.is_admin_only() && spec.kind.is_scoped() == scope.is_some()
+    });
+    checked.map(|spec| spec.kind)
 }
 
 impl StoredWarnings {
     /// Those of an environment's objects, or of the shared ones that every writer may see.
     pub fn of(&mut self, view: &Machine, scope: Option<EnvironmentKey>) -> &[Finding] {
-        if std::mem::replace(&mut self.version, view.version()) != view.version() {
-            self.by_scope.clear();
-        }
-        self.by_scope.entry(scope).or_insert_with_key(|scope| {
-            let kinds = KINDS.iter().filter(|spec| {
-                spec.exported && !spec.is_admin_only() && spec.kind.is_scoped() == scope.is_some()
+        if self.shared.0 != view.version() {
+            self.shared = (view.version(), Revision::of(view, None));
+            self.by_scope.retain(|scope, _| {
+                scope
+                    .as_ref()
+                    .is_none_or(|key| view.compiled(key).is_some())
             });
-            let objects = kinds.flat_map(|spec| view.objects(spec.kind, scope.as_ref(), None));
-            let own = scope
-                .as_ref()
-                .map(|key| ObjectId::environment_object(key.shared()));
-            let ids = objects
-                .map(|(id, _)| id)
-                .filter(|id| id.kind() != Kind::Environment);
-            ids.chain(&own).flat_map(|id| of_object(view, id)).collect()
-        })
+        }
+        let own = scope.as_ref().map(|key| Revision::of(view, Some(key)));
+        let revisions = [self.shared.1, own.unwrap_or_default()];
+        let (known, findings) = self.by_scope.entry(scope.clone()).or_default();
+        if *known != revisions {
+            *known = revisions;
+            *findings = of_scope(view, scope.as_ref());
+        }
+        findings
     }
+}
+
+fn of_scope(view: &Machine, scope: Option<&EnvironmentKey>) -> Vec<Finding> {
+    let objects = checked_kinds(scope).flat_map(|kind| view.objects(kind, scope, None));
+    let own = scope.map(|key| ObjectId::environment_object(key.shared()));
+    let ids = objects
+        .map(|(id, _)| id)
+        .filter(|id| id.kind() != Kind::Environment);
+    ids.chain(&own).flat_map(|id| of_object(view, id)).collect()
 }
 
 /// Evicted events and stalled sinks, by environment.
@@ -164,7 +202,7 @@ fn served_step(view: &Machine, change: &PendingChange) -> Option<String> {
 /// The pending changes that do not go ahead by themselves. A lapsed one gets the command that repeats it.
 pub fn releases(
     view: &Machine,
-    mut all: Vec<(&str, PendingChange)>,
+    mut all: Vec<(&str, &PendingChange)>,
     environment: Option<&str>,
     now_ms: u64,
 ) -> Vec<Finding> {
@@ -179,6 +217,12 @@ pub fn releases(
             Obstacle::Blind => (
                 Severity::Bad,
                 format!("Repair the guard's source, or: pennon pending cancel {key}"),
+            ),
+            Obstacle::Suspended if change.suspended_by_recovery => (
+                Severity::Warning,
+                "Cancel the changes that were cancelled since the backup. \
+                 Then, as an admin: pennon pending resume --recovered"
+                    .into(),
             ),
             Obstacle::Suspended if let Some(step) = served_step(view, change) => (
                 Severity::Warning,

@@ -6,8 +6,8 @@
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
     AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
-    KillSwitch, Metric, Overlay, PartialKillSwitches, PauseRecord, PendingChange, Predecessor,
-    Watermark, Webhook,
+    IssuerKeys, KillSwitch, Metric, Overlay, PartialKillSwitches, PauseRecord, PendingChange,
+    Predecessor, Watermark, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -317,6 +317,18 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         exported: false,
         command: "partial-kill-switch",
         about: "Show the flags that are off for some subjects",
+    },
+    KindSpec {
+        kind: Kind::IssuerKeys,
+        plural: "issuer-key-sets",
+        key_parameter: "hash",
+        schema: "IssuerKeys",
+        generate: Some(SchemaGenerator::subschema_for::<IssuerKeys>),
+        value_len_max: MIB,
+        access: Access::Admin,
+        exported: false,
+        command: "issuer-keys",
+        about: "Manage the stored keys that verify workloads while their issuer is down",
     },
 ];
 

@@ -23,6 +23,7 @@ mod plane;
 pub mod relay;
 pub mod releases;
 pub mod server;
+pub mod setting_digests;
 pub mod settings;
 mod webhook_queues;
 pub mod workloads;

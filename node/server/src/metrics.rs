@@ -70,6 +70,9 @@ pub(crate) struct Sample {
     pub(crate) connections: usize,
     pub(crate) connections_max: usize,
     pub(crate) is_relay: bool,
+    pub(crate) has_data: Option<bool>,
+    /// By the name of the setting.
+    pub(crate) setting_digests: Vec<(&'static str, String)>,
     /// Simulated nodes share a process, whose figures would make two runs of a seed differ.
     pub(crate) owns_process: bool,
     pub(crate) relay: Option<RelaySample>,
@@ -125,6 +128,7 @@ pub struct Metrics {
     /// The part of the latest ones that was slow: each write takes a thousandth of the way to what it was.
     slow_writes: Value,
     last_write_seconds: Value,
+    last_backup_seconds: Value,
     /// By what they are for.
     certificates: Family<Labels<1>, Value>,
     failed_reloads: Family<Labels<1>, Value>,
@@ -139,6 +143,7 @@ impl Default for Metrics {
             propagation: times(),
             slow_writes: Value::default(),
             last_write_seconds: Value::default(),
+            last_backup_seconds: Value::default(),
             certificates: Family::default(),
             failed_reloads: Family::default(),
         }
@@ -168,6 +173,11 @@ impl Metrics {
         let slow = truth(took > WRITE_MAX);
         let part = self.slow_writes.get(); // Only the log's own thread changes it.
         self.slow_writes.set(part + (slow - part) / LATEST);
+    }
+
+    /// Notes that a whole backup was sent.
+    pub(crate) fn backup_sent(&self, unix_ms: u64) {
+        self.last_backup_seconds.set((unix_ms / 1_000) as f64);
     }
 
     /// Notes when a certificate ends, since 1970.
@@ -266,6 +276,14 @@ impl Metrics {
             false => ("pennon_node_info", "Node name, release and cluster ID"),
         };
         page.0.register(name, help, info);
+        if !sample.is_relay {
+            page.setup(sample.has_data, sample.setting_digests);
+            page.0.register(
+                "pennon_last_backup_timestamp_seconds",
+                "When this node last sent a whole backup, in Unix seconds; 0 if it has sent none since its start",
+                self.last_backup_seconds.clone(),
+            );
+        }
         let ready = sample.ready.into_iter();
         let ready = ready.map(|(purpose, is_ready)| ("for", purpose, truth(is_ready)));
         page.several(
@@ -348,6 +366,26 @@ struct Page(Registry);
 type Value = Gauge<f64, AtomicU64>;
 
 impl Page {
+    fn setup(&mut self, has_data: Option<bool>, digests: Vec<(&'static str, String)>) {
+        if let Some(has_data) = has_data {
+            self.one(
+                "pennon_has_data",
+                "0 while a node that was started with an empty data directory has received nothing",
+                truth(has_data),
+            );
+        }
+        let settings = Family::<Labels<2>, Gauge>::default();
+        for (setting, digest) in digests {
+            let labels = [("setting", setting.to_owned()), ("digest", digest)];
+            settings.get_or_create(&labels).set(1);
+        }
+        self.0.register(
+            "pennon_setting_info",
+            "A digest of each setting that must be equal on all members",
+            settings,
+        );
+    }
+
     fn peers(&mut self, sample: &MemberSample) {
         if let Some(target) = sample.voter_target {
             self.one(

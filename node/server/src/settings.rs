@@ -230,7 +230,7 @@ pub struct Additional {
     )]
     pub webhook_allow: Option<Vec<String>>,
 
-    /// PEM file of CAs to trust, besides the system's, for sign-in, Prometheus, sinks and webhooks
+    /// PEM file of CAs to trust, besides the system's, for issuers, Prometheus, sinks and webhooks
     #[arg(long, env = "PENNON_OUTBOUND_CA_FILE", value_name = "FILE")]
     pub outbound_ca_file: Option<PathBuf>,
 

@@ -4,6 +4,7 @@
 
 mod config;
 mod keys;
+mod replicated;
 mod saved;
 #[cfg(test)]
 mod tests;
@@ -18,19 +19,24 @@ use std::time::Duration;
 use pennon_cluster::offload::in_place;
 use pennon_evaluator::TokenId;
 use pennon_raft_store::machine::Machine;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use self::config::Entry;
 use self::keys::Keys;
+pub(crate) use self::replicated::StoredKeys;
 pub(crate) use self::saved::SavedKeys;
 pub(crate) use self::verify::JwtError;
 use self::verify::{Entries, Verdict};
 use crate::jwt::Jwt;
+use crate::setting_digests;
 
 const RELOAD_PERIOD: Duration = Duration::from_secs(30);
 /// The JWTs whose verdicts are kept, together.
 const VERDICT_BYTES_MAX: usize = 32 << 20;
+/// A `sub` has the name of a branch, which can be long.
+const SUBJECT_LEN_MAX: usize = 128;
 /// Anyone can have a JWT refused, so the log gets one refusal in this time.
 const LOG_PAUSE: Duration = Duration::from_secs(1);
 
@@ -67,6 +73,27 @@ pub fn lifetime(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(claims["exp"].as_f64()? - claims["iat"].as_f64()?).ok()
 }
 
+/// The pod or job behind a JWT that was verified, for the history: its `sub`, and the run and user of a pipeline.
+pub(crate) fn job(text: &str) -> Option<String> {
+    let claims = Jwt::parse(text)?.claims;
+    // GitHub's name for each comes first, and then GitLab's.
+    let first = |names: &[&str]| {
+        names
+            .iter()
+            .find_map(|name| config::claim_text(&claims[name]))
+    };
+    let mut job = first(&["sub"])?;
+    job.truncate(job.floor_char_boundary(SUBJECT_LEN_MAX));
+    if let Some(run) = first(&["run_id", "pipeline_id"]) {
+        job += &format!(", run {run}");
+    }
+    if let Some(user) = first(&["actor", "user_login"]) {
+        job += &format!(" by {user}");
+    }
+    job.truncate(job.floor_char_boundary(2 * SUBJECT_LEN_MAX));
+    Some(job.replace(char::is_control, " "))
+}
+
 #[derive(Default)]
 struct Verdicts {
     by_jwt: HashMap<Box<str>, Verdict>,
@@ -77,6 +104,9 @@ struct Verdicts {
 pub(crate) struct Workloads {
     entries: Mutex<Arc<Entries>>,
     verdicts: Mutex<Verdicts>,
+    stored: watch::Sender<StoredKeys>,
+    /// Of the file that is in use, to compare it with those of other members.
+    digest: Mutex<String>,
     is_file_invalid: AtomicBool,
     last_logged: Mutex<Option<Instant>>,
 }
@@ -95,6 +125,8 @@ impl Workloads {
         let workloads = Arc::new(Self {
             entries: Mutex::default(),
             verdicts: Mutex::default(),
+            stored: watch::Sender::default(),
+            digest: Mutex::new(setting_digests::of_toml(&file.text)),
             is_file_invalid: AtomicBool::new(false),
             last_logged: Mutex::default(),
         });
@@ -116,6 +148,7 @@ impl Workloads {
                 Ok(file) if file.text != text => {
                     tracing::info!(entries = file.entries.len(), "reloaded --workloads-file");
                     self.replace(file.entries, &saved).await;
+                    *lock(&self.digest) = setting_digests::of_toml(&file.text);
                     text = file.text;
                 }
                 Err(why) if !was_invalid => {
@@ -136,7 +169,10 @@ impl Workloads {
             let mut known = earlier.iter().chain(&all).map(|(_, keys)| keys);
             let keys = match known.find(|keys| keys.source == entry.source).cloned() {
                 Some(keys) => keys,
-                None => Arc::new(Keys::follow(entry.source.clone(), saved.clone()).await),
+                None => {
+                    let stored = self.stored.subscribe();
+                    Arc::new(Keys::follow(entry.source.clone(), saved.clone(), stored).await)
+                }
             };
             all.push((entry, keys));
         }
@@ -150,6 +186,10 @@ impl Workloads {
 
     fn entries(&self) -> Arc<Entries> {
         lock(&self.entries).clone()
+    }
+
+    pub(crate) fn digest(&self) -> String {
+        lock(&self.digest).clone()
     }
 
     /// The token of a JWT that has passed before, and still would.
@@ -199,7 +239,9 @@ impl Workloads {
         }
         for ((entry, keys), number) in self.entries().iter().zip(1..) {
             let state = keys.state();
-            if state.error.is_some() || state.fetches > 0 && state.keys.keys().is_empty() {
+            if state.fetches > 0 && state.keys.keys().is_empty() {
+                found.push((number, "no-keys"));
+            } else if state.error.is_some() {
                 found.push((number, "keys"));
             }
             let token = view.map(|view| view.token(entry.token.as_str()));

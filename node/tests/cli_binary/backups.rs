@@ -243,3 +243,35 @@ fn a_lost_cluster_begins_anew_from_a_backup_or_from_a_survivor() {
         assert_eq!(process.ended(), Some(0));
     }
 }
+
+#[test]
+fn a_schedule_keeps_the_newest_of_its_own_backups() {
+    let (node, folder) = (Single::with_flag(), Folder::new());
+    let others = [
+        "flags.backup",
+        "flags-eu-20200101T000000Z.backup",
+        "flags-before-upgrade.backup",
+    ];
+    let earlier = [
+        "flags-20200101T000000Z.backup",
+        "flags-20200102T000000Z.backup",
+    ];
+    for name in others.iter().chain(&earlier) {
+        std::fs::write(folder.path(name), "kept").unwrap();
+    }
+    let backup = |url: &str| {
+        folder.run(&format!(
+            "backup flags.backup --keep 2 --timeout 2s --url {url}"
+        ))
+    };
+    backup(&format!("http://{}", crate::support::free_address())).exits(5);
+    assert!(folder.path(earlier[0]).exists());
+
+    let saved = backup(&node.url).exits(0).out;
+    let (name, _) = saved.split_once(" saved").unwrap();
+    folder.run(&format!("backup verify {name}")).exits(0);
+    assert!(!folder.path(earlier[0]).exists());
+    for name in others.iter().chain(&earlier[1..]) {
+        assert_eq!(std::fs::read(folder.path(name)).unwrap(), b"kept");
+    }
+}

@@ -13,6 +13,7 @@
     reason = "helpers of tests may panic"
 )]
 
+mod age;
 mod backups;
 mod commands;
 mod confirmations;
@@ -47,6 +48,7 @@ mod outputs;
 mod overview;
 mod projects;
 mod readme;
+mod recovered_changes;
 mod recovery;
 mod relays;
 mod releases;

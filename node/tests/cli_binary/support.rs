@@ -213,11 +213,16 @@ impl Single {
     }
 
     /// Ends the node with SIGTERM and starts it again at the same address.
-    pub(crate) fn restart(mut self) -> Single {
+    pub(crate) fn restart(self) -> Single {
+        self.restart_with(&[])
+    }
+
+    /// The same with settings in its environment.
+    pub(crate) fn restart_with(mut self, variables: &[(&str, &str)]) -> Single {
         self.process.signal(Signal::TERM);
         assert_eq!(self.process.ended(), Some(0), "{}", self.process.err());
         let address = self.url.trim_start_matches("http://").to_owned();
-        let process = serve(self.data.path(), &address, &[]);
+        let process = serve(self.data.path(), &address, variables);
         Single::ready(process, self.data)
     }
 

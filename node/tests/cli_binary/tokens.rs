@@ -291,3 +291,19 @@ fn one_command_revokes_every_sign_in_of_one_person() {
     }
     with_token(&node, namesakes[1].text(), "flag list").exits(0);
 }
+
+#[test]
+fn a_token_without_a_secret_cannot_lock_everyone_out() {
+    let node = Single::with_flag();
+    let create = "token create --kind admin --id pipelineadmin --no-secret";
+    node.run(create)
+        .exits(1)
+        .complains("admin token with a secret");
+    let admin = node.run("token create --kind admin").exits(0).out;
+    let admin = admin.trim();
+    with_token(&node, admin, create).exits(0);
+    with_token(&node, admin, &format!("token revoke {admin} --yes"))
+        .exits(1)
+        .complains("admin token with a secret");
+    with_token(&node, admin, "flag list").exits(0);
+}

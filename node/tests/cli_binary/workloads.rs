@@ -24,12 +24,17 @@ struct Pipeline {
     github: String,
     /// How many JWTs GitHub has issued.
     issued: Arc<AtomicUsize>,
-    _folder: Folder,
+    folder: Folder,
 }
 
 impl Pipeline {
     /// Only the main branch of the repository 4711 has an entry.
     fn new() -> Self {
+        Self::with_lifetime(300)
+    }
+
+    /// Each JWT lasts so many seconds.
+    fn with_lifetime(lifetime: i64) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let github = format!("http://{}", listener.local_addr().unwrap());
         let issued = Arc::new(AtomicUsize::new(0));
@@ -46,7 +51,8 @@ impl Pipeline {
                     // It seems to last three seconds, so that the CLI renews it soon.
                     let claims = json!({
                         "iss": issuer, "aud": audience, "repository_id": "4711", "ref": format!("refs/heads/{branch}"),
-                        "iat": now + 297, "exp": now + 300,
+                        "sub": "repo:acme/flags", "actor": "ada", "run_id": "42",
+                        "iat": now + lifetime - 3, "exp": now + lifetime,
                     });
                     let header = base64(r#"{"alg":"EdDSA","kid":"k"}"#);
                     let signed = format!("{header}.{}", base64(claims.to_string()));
@@ -74,7 +80,7 @@ impl Pipeline {
             admin,
             github,
             issued,
-            _folder: folder,
+            folder,
         }
     }
 
@@ -114,7 +120,9 @@ fn a_job_acts_as_its_stored_token_while_that_exists() {
     pipeline.create_token();
     assert!(!pipeline.as_admin("doctor").out.contains("workload"));
     job("main", "flag enable f -e prod").exits(0);
-    pipeline.as_admin("audit -e prod").prints("token/pipeline");
+    pipeline
+        .as_admin("audit -e prod --actor token/pipeline")
+        .prints("token/pipeline (repo:acme/flags, run 42 by ada");
     job("main", "env create other").exits(6);
     job("fork", "flag list")
         .exits(6)
@@ -150,4 +158,24 @@ fn an_audience_matters_only_to_a_command_that_connects_without_a_token() {
         .complains("id-token: write");
     run(&["flag", "list", "--token", &admin], &outside).exits(0);
     run(&["completions", "bash"], &outside).exits(0);
+}
+
+#[test]
+fn watch_connects_again_after_its_first_jwt_has_expired() {
+    let mut pipeline = Pipeline::with_lifetime(6);
+    pipeline.create_token();
+    let mut watch = pipeline.in_job("main", "watch -e prod", Process::start);
+    watch.says("connected");
+    // It renews its JWT about once a second.
+    eventually("the end of the first JWT", || {
+        (pipeline.issued.load(Ordering::Relaxed) > 9).then_some(())
+    });
+    let file = pipeline.folder.path("workloads.toml");
+    pipeline.node = pipeline
+        .node
+        .restart_with(&[("PENNON_WORKLOADS_FILE", file.to_str().unwrap())]);
+    pipeline.as_admin("flag disable f -e prod").exits(0);
+    pipeline.as_admin("flag create late").exits(0);
+    pipeline.as_admin("flag enable late -e prod").exits(0);
+    watch.says("late");
 }

@@ -20,7 +20,16 @@ async fn every_route_answers_as_documented() {
         .await;
     let predecessor = "/v1/predecessors/71166ab9d8975a295c560e2b867966f2";
     api.create(predecessor, json!({"version": 51})).await;
+    let keys = &format!("/v1/issuer-key-sets/{}", "0".repeat(64));
+    api.create(
+        keys,
+        json!({"issuer": "https://issuer.invalid", "keys": [], "fetched_ms": 1}),
+    )
+    .await;
     for path in [
+        "/v1/issuer-key-sets",
+        keys,
+        &format!("{keys}/history"),
         "/v1/predecessors",
         predecessor,
         &format!("{predecessor}/history"),
@@ -155,6 +164,7 @@ async fn every_route_answers_as_documented() {
     for path in [
         "/v1/flags/a",
         predecessor,
+        keys,
         "/v1/autopilots/cluster",
         "/v1/settings/limits",
         "/v1/applications/shop%2Fweb",

@@ -428,7 +428,6 @@ async fn a_cut_leader_is_replaced_and_its_writes_are_refused_or_unknown_never_lo
 fn often() -> RaftOptions {
     RaftOptions {
         snapshot_every: 20,
-        keep_behind_snapshot: 5,
         ..RaftOptions::default()
     }
 }

@@ -93,7 +93,6 @@ pub(crate) async fn replace(cluster: &mut Cluster, disk: MemoryDisk) -> Arc<Core
 async fn a_survivor_goes_on_as_a_new_cluster_and_clients_go_with_it() {
     let raft = RaftOptions {
         snapshot_every: 4,
-        keep_behind_snapshot: 1,
         ..RaftOptions::default()
     };
     let disks = (0..3).map(|_| MemoryDisk::new()).collect();

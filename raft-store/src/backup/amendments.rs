@@ -5,11 +5,13 @@ use std::io;
 use bytes::Bytes;
 use openraft::EntryPayload;
 
-use super::Remains;
+use super::{Remains, Source};
 use crate::consensus::state_machine::apply_to;
 use crate::consensus::types::{Payload, RaftEntry, raft_log_id};
 use crate::machine::COMMAND_FORMAT;
-use crate::model::command::{Batch, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome};
+use crate::model::command::{
+    Batch, ClusterId, Command, Expected, Item, Kind, ObjectId, Origin, Outcome,
+};
 use crate::model::level::FLOOR;
 use crate::model::values::Predecessor;
 use crate::plan::{DraftBatch, Operation, Planned, Request, RequestedWrite};
@@ -56,16 +58,27 @@ impl Remains<'_> {
                     .map(|(cluster, _)| write(cluster, Operation::Delete)),
             );
         }
-        if writes.is_empty() {
-            return Ok(());
-        }
         let origin = amendments
             .origin
             .clone()
             .unwrap_or_else(|| Origin::new("recover", None));
         let time_ms = unix_ms.max(self.machine.time_ms());
+        if !writes.is_empty() {
+            self.write(&Request::new(writes, origin.clone()), time_ms)?;
+        }
+        // After the disables, so that no resume of all changes revives those that a kill switch has stopped.
+        if let Source::Backup(_) = self.source {
+            let draft = DraftBatch::on(&self.machine).at(time_ms);
+            if let Some(item) = draft.suspend_for_recovery(&origin) {
+                self.commit(item, time_ms)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, request: &Request, time_ms: u64) -> io::Result<()> {
         let mut draft = DraftBatch::on(&self.machine).at(time_ms);
-        let item = match draft.plan(&Request::new(writes, origin)) {
+        let item = match draft.plan(request) {
             Planned::Batched(item, Outcome::Written { .. }) => item,
             Planned::Answered(Outcome::Written { .. }) => return Ok(()),
             Planned::Batched(_, Outcome::Refused { refusal, .. })
@@ -76,8 +89,12 @@ impl Remains<'_> {
             }
             Planned::Later => return Err(io::Error::other("the writes cannot be planned")),
         };
+        self.commit(item, time_ms)
+    }
+
+    fn commit(&mut self, item: Item, time_ms: u64) -> io::Result<()> {
         let batch = Batch {
-            base: draft.base(),
+            base: self.machine.version(),
             time_ms,
             items: vec![item],
         };

@@ -87,8 +87,6 @@ pub struct RaftOptions {
     pub election_max: Duration,
     /// The most entries between two snapshots. Costly entries bring the next one forward.
     pub snapshot_every: u64,
-    /// Entries kept behind a snapshot, so that a follower that was away needs no snapshot.
-    pub keep_behind_snapshot: u64,
 }
 
 impl Default for RaftOptions {
@@ -98,15 +96,13 @@ impl Default for RaftOptions {
 }
 
 impl RaftOptions {
-    /// The usual times, and so many entries between two snapshots. The log reaches back to the older one of the two that
-    /// are kept, also when the newer one came later than that: if it turns out to be damaged, nothing is lost.
+    /// The usual times, and so many entries between two snapshots.
     pub fn every(entries: u64) -> Self {
         Self {
             heartbeat: Duration::from_millis(200),
             election_min: Duration::from_millis(500),
             election_max: Duration::from_millis(900),
             snapshot_every: entries,
-            keep_behind_snapshot: entries.saturating_mul(2),
         }
     }
 }
@@ -287,6 +283,16 @@ impl Raft {
             {
                 // It fails only once the core has stopped.
                 let _ = raft.trigger().snapshot().await;
+            }
+        });
+        let (weak, mut purgeable) = (Arc::downgrade(&inner), shared.purgeable.subscribe());
+        tokio::spawn(async move {
+            while purgeable.changed().await.is_ok()
+                && let Some(raft) = weak.upgrade()
+            {
+                let index = *purgeable.borrow_and_update();
+                // It fails only once the core has stopped.
+                let _ = raft.trigger().purge_log(index).await;
             }
         });
         let (statuses, leaders) = status::watch(&inner);
@@ -711,9 +717,9 @@ fn config(cluster: ClusterId, options: &RaftOptions) -> io::Result<Config> {
         election_timeout_max: options.election_max.as_millis() as u64,
         install_snapshot_timeout: options.election_min.as_millis() as u64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_every),
-        max_in_snapshot_log_to_keep: options.keep_behind_snapshot,
-        replication_lag_threshold: options.keep_behind_snapshot.max(options.snapshot_every) * 2,
-        purge_batch_size: (options.snapshot_every / 8).clamp(1, 256),
+        // No count of entries decides: the log is purged up to the older of the two snapshots.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        replication_lag_threshold: options.snapshot_every.saturating_mul(4),
         // Entries for who cannot be reached are tried again after one heartbeat, then after every two.
         // openraft would pause for a second, by which a kill switch is later when a partition ends.
         backoff: Some(format!("{heartbeat_ms}ms ...{}ms", 2 * heartbeat_ms)),

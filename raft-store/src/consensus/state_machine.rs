@@ -122,6 +122,8 @@ pub(crate) struct Shared {
     is_remaking: AtomicBool,
     /// The size of the latest snapshot.
     snapshot_bytes: AtomicU64,
+    /// The index up to which the log is no longer needed.
+    pub(crate) purgeable: watch::Sender<u64>,
 }
 
 impl Shared {
@@ -132,6 +134,11 @@ impl Shared {
         work: impl Fn() -> io::Result<T> + Clone + Send + 'static,
     ) -> io::Result<T> {
         with_space(self.blocking, &self.space, what, work).await
+    }
+
+    fn current(&self) -> Option<(SnapshotMeta, SnapshotFile)> {
+        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        current.clone()
     }
 
     /// Has others get this snapshot, unless there is a newer one: a leader's can come while one is being built here,
@@ -231,6 +238,7 @@ impl StateMachine {
             current: Mutex::new(current),
             is_remaking: AtomicBool::new(false),
             snapshot_bytes,
+            purgeable: watch::Sender::default(),
         });
         Ok((
             Self {
@@ -371,13 +379,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot>, io::Error> {
-        let current = self
-            .shared
-            .current
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        let Some((meta, snapshot)) = current else {
+        let Some((meta, snapshot)) = self.shared.current() else {
             return Ok(None);
         };
         // Somebody waits for it, and there is no other one for perhaps months. Until there is, sending this one fails and
@@ -416,13 +418,24 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let meta = meta_of(&self.machine, &self.membership);
         let (machine, membership) = (self.machine.clone(), self.membership.clone());
         let shared = self.shared.clone();
-        let file = self
+        let previous = self.shared.current();
+        let (file, kept) = self
             .shared
             .with_space("taking a snapshot", move || {
-                write(&machine, &membership, &shared)
+                let file = write(&machine, &membership, &shared)?;
+                Ok((file, shared.snapshots.list()?))
             })
             .await?;
         self.shared.set_current(meta.clone(), file.clone());
+        // I9: if the new file turns out to be damaged, the previous one and the log after it have everything. A previous
+        // one that was found damaged is gone, and the log must still reach the one before it.
+        if let Some((previous, older)) = previous
+            && let Some(last) = previous.last_log_id
+            && older.version < file.version
+            && kept.contains(&older.version)
+        {
+            self.shared.purgeable.send_replace(last.index);
+        }
         Ok(RaftSnapshot {
             meta,
             snapshot: file,
@@ -649,7 +662,14 @@ pub(crate) fn refill(
     applied: u64,
     reader: &SnapshotReader,
 ) -> io::Result<()> {
-    let mut lines = reader.records().filter_map(|record| {
+    history.replace_all(applied, &mut history_records(reader))
+}
+
+/// The history in a snapshot, read one block at a time.
+pub(crate) fn history_records(
+    reader: &SnapshotReader,
+) -> impl Iterator<Item = io::Result<HistoryRecord>> {
+    reader.records().filter_map(|record| {
         let record = record
             .map_err(io::Error::other)
             .and_then(|bytes| parse_record(&bytes));
@@ -664,8 +684,7 @@ pub(crate) fn refill(
             Ok(_) => None,
             Err(error) => Some(Err(error)),
         }
-    });
-    history.replace_all(applied, &mut lines)
+    })
 }
 
 fn record_bytes(record: &SnapshotRecord) -> io::Result<Vec<u8>> {

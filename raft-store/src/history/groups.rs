@@ -20,7 +20,8 @@ use super::{HistoryRecord, spared};
 
 /// A group is full at so many records or bytes: who reads one record reads its group.
 const LEN_MAX: usize = 64;
-const BYTES_MAX: usize = 64 << 10;
+/// Each of the 256 shards of sled's cache keeps a page of up to 16 groups, whatever the cache's capacity.
+const BYTES_MAX: usize = 8 << 10;
 /// One that is this long takes no further version: what is trimmed one by one has its group written anew.
 const RUN_MAX: usize = 16;
 

@@ -60,6 +60,11 @@ impl Index {
             .is_some_and(|records| records.find(version).is_ok())
     }
 
+    pub(super) fn ending_with(&self, suffix: &[u8]) -> Vec<Vec<u8>> {
+        let found = self.lines.keys().filter(|object| object.ends_with(suffix));
+        found.cloned().collect()
+    }
+
     pub(super) fn spared_count(&self) -> u64 {
         self.spared.len() as u64
     }

@@ -248,6 +248,10 @@ impl History for LateHistory {
         self.opened()?.latest(before, limit)
     }
 
+    fn objects_ending_with(&self, suffix: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+        self.opened()?.objects_ending_with(suffix)
+    }
+
     fn spared(&self, object: &[u8]) -> io::Result<Option<bytes::Bytes>> {
         self.opened()?.spared(object)
     }

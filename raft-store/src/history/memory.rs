@@ -209,6 +209,10 @@ impl History for MemoryHistory {
         Ok(records)
     }
 
+    fn objects_ending_with(&self, suffix: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+        Ok(self.open_state()?.objects.ending_with(suffix))
+    }
+
     fn spared(&self, object: &[u8]) -> io::Result<Option<Bytes>> {
         Ok(self.open_state()?.spared.get(object).cloned())
     }

@@ -216,6 +216,18 @@ impl History for SledHistory {
         Ok(lines)
     }
 
+    fn objects_ending_with(&self, suffix: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+        let waiting = self.shared.unwritten(
+            |line| line.object.ends_with(suffix) && line.version != spared::VERSION,
+            None,
+        );
+        let mut objects = self.read(|store| Ok(store.index().ending_with(suffix)))?;
+        objects.extend(waiting.into_iter().map(|line| line.object));
+        objects.sort();
+        objects.dedup();
+        Ok(objects)
+    }
+
     fn spared(&self, object: &[u8]) -> io::Result<Option<bytes::Bytes>> {
         self.read(|store| store.spared(object))
     }

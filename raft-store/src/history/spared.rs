@@ -4,6 +4,9 @@
 //! Each object has at most one such record, at the version 0, which no change has. So snapshots and backups carry it like
 //! a line, but no list, count or limit includes it. The record without an object is the [`Horizon`]. Nothing is spared
 //! until that exists.
+//!
+//! That record is rewritten for each trimmed line. So from feature level 16, its older fingerprints are in a second record,
+//! which is rewritten once for about thirty lines.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,11 +14,12 @@ use std::io;
 use bytes::Bytes;
 use pennon_evaluator::Version;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{History, HistoryRecord, Keep};
 use crate::machine::{Machine, is_large};
 use crate::model::command::{Change, Origin};
+use crate::model::level::FEATURE_LEVEL;
 use crate::model::line::Line;
 use crate::storage::codec;
 
@@ -26,6 +30,12 @@ const FORMAT: u8 = 1;
 const LINES_MAX: usize = 8;
 /// Those of about 500 values.
 const FINGERPRINTS_MAX: usize = 4_096;
+/// So many stay in an object's own record.
+const RECENT_FINGERPRINTS_MAX: usize = 256;
+/// Stands before an object in the key of its older fingerprints. Alone, it marks a history that may have such records.
+///
+/// It is lower than every object, so a snapshot reads these records last, and misses no fingerprint that moves meanwhile.
+const OLDER: &[u8] = &[0; 5];
 
 /// What stays of one object.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -39,7 +49,13 @@ pub struct Spared {
 /// Stored, so it must never change. `fact` is `[version]`, `[version, field]` or `[version, field, value]`.
 pub fn fingerprint(mut fact: Value) -> u32 {
     fact.sort_all_objects();
-    xxhash_rust::xxh3::xxh3_64(fact.to_string().as_bytes()) as u32
+    hash_of_sorted(&fact)
+}
+
+fn hash_of_sorted(fact: &impl Serialize) -> u32 {
+    // Numbers, text and JSON values always serialize.
+    let json = serde_json::to_vec(fact).unwrap_or_default();
+    xxhash_rust::xxh3::xxh3_64(&json) as u32
 }
 
 /// The one for the version comes first, so that it is dropped first: it says that the others are complete.
@@ -49,14 +65,29 @@ fn fingerprints(change: &Change) -> Vec<u32> {
         return Vec::new();
     };
     let version = change.version.get();
-    let facts = fields
-        .iter()
-        .flat_map(|(name, value)| [json!([version, name]), json!([version, name, value])]);
-    [json!([version])]
-        .into_iter()
-        .chain(facts)
-        .map(fingerprint)
-        .collect()
+    let mut all = vec![hash_of_sorted(&[version])];
+    for (name, mut value) in fields {
+        value.sort_all_objects();
+        all.push(hash_of_sorted(&(version, &name)));
+        all.push(hash_of_sorted(&(version, &name, value)));
+    }
+    all
+}
+
+fn keep_newest(fingerprints: &mut Vec<u32>) {
+    fingerprints.drain(..fingerprints.len().saturating_sub(FINGERPRINTS_MAX));
+}
+
+/// What stays of an object, from both of its records.
+pub(crate) fn read(history: &dyn History, object: &[u8]) -> io::Result<Spared> {
+    let Some(body) = history.spared(object)? else {
+        return Ok(Spared::default());
+    };
+    let mut spared: Spared = decode(&body)?;
+    if let Some(older) = history.spared(&[OLDER, object].concat())? {
+        spared.fingerprints.splice(..0, decode::<Vec<u32>>(&older)?);
+    }
+    Ok(spared)
 }
 
 /// No change after this one has been trimmed.
@@ -94,6 +125,9 @@ pub(crate) fn at_raise(
     let mut records = Vec::new();
     if is_first {
         records.push(record(HORIZON.to_vec(), encode(&horizon)?));
+    }
+    if machine.level() >= FEATURE_LEVEL {
+        records.push(record(OLDER.to_vec(), encode(&())?));
     }
     let since_ms = Keep::by(machine).since_ms;
     // A history that cannot be read is the node's health error, and must not stop it from applying entries.
@@ -173,9 +207,19 @@ pub(super) fn after_trimming(
             .or_default()
             .push(line);
     }
+    let has_older_records = stored(OLDER)?.is_some();
     for (object, newer) in by_object {
         let mut spared = stored(&object)?.map_or(Ok(Spared::default()), |body| decode(&body))?;
         newer.into_iter().for_each(|line| append(&mut spared, line));
+        if has_older_records && spared.lines.is_empty() {
+            records.insert([OLDER, &object].concat(), None);
+        } else if has_older_records && spared.fingerprints.len() > RECENT_FINGERPRINTS_MAX {
+            let key = [OLDER, &object].concat();
+            let mut older = stored(&key)?.map_or(Ok(Vec::new()), |body| decode(&body))?;
+            older.append(&mut spared.fingerprints);
+            keep_newest(&mut older);
+            records.insert(key, Some(encode(&older)?));
+        }
         records.insert(
             object,
             (!spared.lines.is_empty())
@@ -221,9 +265,8 @@ fn append(spared: &mut Spared, mut line: Line) {
             Some(at) => {
                 let absorbed = lines.remove(at).change;
                 lines[at].change.previous = absorbed.previous;
-                let known = &mut spared.fingerprints;
-                known.extend(fingerprints(&absorbed));
-                known.drain(..known.len().saturating_sub(FINGERPRINTS_MAX));
+                spared.fingerprints.extend(fingerprints(&absorbed));
+                keep_newest(&mut spared.fingerprints);
             }
             None => drop(lines.remove(0)),
         }
@@ -354,6 +397,36 @@ mod tests {
                     unraised.extent(HORIZON).unwrap()
                 );
             }
+        }
+    }
+
+    #[test]
+    fn from_level_16_a_trimmed_line_rewrites_few_fingerprints_and_loses_none() {
+        for (level, bytes_max) in [
+            (FEATURE_LEVEL - 1, 6_000..20_000),
+            (FEATURE_LEVEL, 0..3_000),
+        ] {
+            let mut machine = Machine::new(ClusterId::new(1));
+            machine.raise(level);
+            let history = MemoryHistory::new(HistoryOptions::default());
+            history.record(1, at_raise(&machine, &history, true).unwrap());
+            history.keep(Keep {
+                per_object_max: 1,
+                ..HistoryOptions::default().keep
+            });
+            for version in 2..2_000 {
+                history.record(version, vec![record("f", version, 'm')]);
+            }
+            let object = ObjectId::flag("f").history_key();
+            let bytes = history.spared(&object).unwrap().unwrap().len();
+            assert!(bytes_max.contains(&bytes), "{bytes} at level {level}");
+            let absorbed = (2..1_991).map(|version| fingerprint(serde_json::json!([version])));
+            let spared = read(&history, &object).unwrap();
+            assert_eq!(spared.fingerprints, Vec::from_iter(absorbed));
+
+            history.record(2_000, vec![record("f", 2_000, 'd')]);
+            history.record(2_001, vec![record("f", 2_001, 'm')]);
+            assert_eq!(history.spared(&[OLDER, &object].concat()).unwrap(), None);
         }
     }
 

@@ -8,14 +8,19 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::model::command::{Outcome, RequestId};
+use crate::model::command::{Kind, Outcome, RequestId};
 use crate::model::level::Features;
 
 /// Requests remembered, the newest ones.
 pub const REQUESTS_MAX: usize = 100_000;
+
+/// A list of results up to this length, such as that of a kill switch with its records, is kept as long as its request.
+const SHORT_LEN_MAX: usize = 4;
+/// The results in all longer lists together.
+const RESULTS_MAX: usize = 200_000;
 
 /// One remembered request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +33,34 @@ pub struct Remembered {
     pub time_ms: u64,
     /// The first answer.
     pub outcome: Outcome,
+}
+
+impl Remembered {
+    /// The length of its list of results, unless that is short.
+    fn long_len(&self) -> Option<usize> {
+        match &self.outcome {
+            Outcome::Written { results, .. } if results.len() > SHORT_LEN_MAX => {
+                Some(results.len())
+            }
+            _ => None,
+        }
+    }
+
+    /// Keeps only the results that a response needs: the first object, and the pending change if one was made.
+    fn shortened(&self) -> Self {
+        let mut short = self.clone();
+        if let Outcome::Written { results, .. } = &mut short.outcome {
+            let mut others = results.iter().skip(1);
+            let pending = others.find(|one| one.object.kind() == Kind::Pending);
+            *results = results
+                .first()
+                .into_iter()
+                .chain(pending)
+                .cloned()
+                .collect();
+        }
+        short
+    }
 }
 
 /// What the window knows about a request id.
@@ -49,6 +82,9 @@ pub struct DeduplicationTable {
     by_key: OrdMap<Arc<str>, Arc<Remembered>>,
     by_arrival: OrdMap<u64, Arc<str>>,
     next: u64,
+    /// The requests with a long list of results, by arrival, and the sum of those lengths.
+    long: OrdSet<u64>,
+    long_results: usize,
 }
 
 impl DeduplicationTable {
@@ -89,15 +125,37 @@ impl DeduplicationTable {
         let key = remembered.request.key.clone();
         self.next = self.next.max(remembered.sequence.saturating_add(1));
         self.by_arrival.insert(remembered.sequence, key.clone());
+        if let Some(len) = remembered.long_len() {
+            self.long.insert(remembered.sequence);
+            self.long_results += len;
+        }
         self.by_key.insert(key, Arc::new(remembered));
     }
 
     fn forget(&mut self) {
         while self.by_key.len() > REQUESTS_MAX
-            && let Some((sequence, key)) = self.by_arrival.get_min().cloned()
+            && let Some((sequence, _)) = self.by_arrival.get_min()
         {
-            self.by_arrival.remove(&sequence);
-            self.by_key.remove(&key);
+            self.remove(*sequence);
+        }
+    }
+
+    fn remove(&mut self, sequence: u64) -> Option<Arc<Remembered>> {
+        self.long.remove(&sequence);
+        let key = self.by_arrival.remove(&sequence)?;
+        let removed = self.by_key.remove(&key)?;
+        self.long_results -= removed.long_len().unwrap_or(0);
+        Some(removed)
+    }
+
+    /// Takes the lists of objects from the oldest outcomes while there are too many. Their keys and versions stay (I9).
+    pub(crate) fn shorten(&mut self) {
+        while self.long_results > RESULTS_MAX
+            && let Some(&oldest) = self.long.get_min()
+        {
+            if let Some(whole) = self.remove(oldest) {
+                self.restore(whole.shortened());
+            }
         }
     }
 
@@ -163,6 +221,44 @@ mod tests {
         window.remember(request("late", 0), u64::MAX, written(1));
         assert_eq!(window.len(), REQUESTS_MAX);
         assert!(matches!(window.look_up(&request("2", 0)), Known::Repeat(_)));
+    }
+
+    #[test]
+    fn old_outcomes_lose_their_objects_but_not_their_keys_also_after_a_restart() {
+        use crate::model::command::{ObjectId, WriteResult};
+        let outcome = |version, len| {
+            let version = Version::new(version).unwrap();
+            let result = WriteResult {
+                object: ObjectId::flag("f"),
+                version,
+                previous: None,
+            };
+            let results = vec![result; len];
+            Outcome::Written { version, results }
+        };
+        let mut window = DeduplicationTable::default();
+        window.remember(request("short", 0), 0, outcome(1, SHORT_LEN_MAX));
+        for n in 2..32 {
+            if n == 15 {
+                let stored = std::mem::take(&mut window);
+                stored
+                    .iter()
+                    .for_each(|seen| window.restore((**seen).clone()));
+            }
+            window.remember(request(&n.to_string(), 0), 0, outcome(n, 10_000));
+            window.shorten();
+        }
+        for (key, version, len) in [
+            ("short", 1, 4),
+            ("2", 2, 1),
+            ("11", 11, 1),
+            ("12", 12, 10_000),
+        ] {
+            let Known::Repeat(seen) = window.look_up(&request(key, 0)) else {
+                panic!("{key} was forgotten");
+            };
+            assert!(seen.outcome == outcome(version, len), "{key}");
+        }
     }
 
     #[test]

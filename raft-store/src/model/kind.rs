@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::level::{FEATURE_LEVEL, FLOOR};
 use super::values::{
     AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
-    KillSwitch, MemberRecord, Metric, Overlay, PartialKillSwitches, PauseRecord, PendingChange,
-    Predecessor, StoredValue, Watermark, Webhook, check_event_name,
+    IssuerKeys, KillSwitch, MemberRecord, Metric, Overlay, PartialKillSwitches, PauseRecord,
+    PendingChange, Predecessor, StoredValue, Watermark, Webhook, check_event_name,
 };
 
 /// One row of the table.
@@ -232,6 +232,14 @@ object_kinds! {
         check_key: check_key::<FlagKey>,
         check_value: |_, json| PartialKillSwitches::parse(json).map(drop),
     },
+    /// The last good keys of an issuer of JWTs.
+    IssuerKeys => KindSpec {
+        name: "issuer-key-set",
+        scoped: false,
+        level: FEATURE_LEVEL,
+        check_key: IssuerKeys::check_key,
+        check_value: |_, json| IssuerKeys::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -257,6 +265,7 @@ impl Kind {
                 | Self::AppliedFile
                 | Self::Overlay
                 | Self::PartialKillSwitch
+                | Self::IssuerKeys
         )
     }
 

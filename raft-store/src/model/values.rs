@@ -9,6 +9,7 @@ mod erasure;
 mod event_filter;
 mod experiment;
 mod guard;
+mod issuer_keys;
 mod kill_switch;
 mod metric;
 mod overlay;
@@ -30,9 +31,9 @@ use serde_path_to_error::Segment;
 
 pub use self::{
     alert::*, applied_file::*, autopilot::*, canary::*, deployment::*, erasure::*, event_filter::*,
-    experiment::*, guard::*, kill_switch::*, metric::*, overlay::*, partial_kill_switch::*,
-    pause::*, pending::*, pending_write::*, predecessor::*, query_range::unreadable_range, ramp::*,
-    retention::*, sums::*, watermark::*, webhook::*,
+    experiment::*, guard::*, issuer_keys::*, kill_switch::*, metric::*, overlay::*,
+    partial_kill_switch::*, pause::*, pending::*, pending_write::*, predecessor::*,
+    query_range::unreadable_range, ramp::*, retention::*, sums::*, watermark::*, webhook::*,
 };
 
 /// The value of an object kind.

@@ -7,6 +7,7 @@ mod canary;
 mod creation;
 pub(super) mod members;
 mod moving;
+mod recovery;
 mod rollback;
 mod salts;
 mod shortcuts;
@@ -138,6 +139,7 @@ impl Transition<'_> {
     /// The circumstances have changed, so the approval no longer counts.
     pub(super) fn suspend(&mut self, why: impl Into<String>) {
         (self.change.state, self.change.held) = (PendingState::Suspended, None);
+        self.change.suspended_by_recovery = false;
         self.forget_approval();
         self.record("suspended", why);
     }
@@ -145,7 +147,9 @@ impl Transition<'_> {
     /// Suspends it, unless it only disables flags.
     pub(super) fn interrupt(&mut self, why: &str) {
         let is_exempt = self.change.only_disables() && !self.is(Planted::SuspendsDisables);
-        if self.change.state != PendingState::Suspended && !is_exempt {
+        let is_stopped =
+            self.change.state == PendingState::Suspended && !self.change.suspended_by_recovery;
+        if !is_stopped && !is_exempt {
             self.suspend(why);
         }
     }
@@ -319,6 +323,7 @@ impl Transition<'_> {
                 self.record_with_reason("paused");
             }
             (PendingAction::Resume(author), Paused | Suspended) => self.resume(author)?,
+            (PendingAction::ResumeRecovered, Suspended) => self.resume_recovered()?,
             (PendingAction::Move(author, at_ms), _) if state.is_open() => {
                 return self.move_to(author, at_ms);
             }
@@ -448,7 +453,7 @@ impl Transition<'_> {
         self.save()
     }
 
-    fn resume(&mut self, author: Author) -> Result<(), Refused> {
+    fn check_resumable(&self) -> Result<(), Refused> {
         if let Some(object) = self.misfit() {
             return Err(self.blocked(format!(
                 "no longer fits the {object}; restore that first, or cancel the change"
@@ -466,13 +471,24 @@ impl Transition<'_> {
         if let Some(Refusal::KillSwitch(_, why)) = self.obstacle() {
             return Err(self.blocked(format!("cannot be resumed: {why}")));
         }
-        self.check_size(0)?;
+        Ok(self.check_size(0)?)
+    }
+
+    /// Nothing that its canary saw before a suspension counts.
+    fn restart_canary(&mut self) {
+        let is_canary_step = self.change.is_at_canary();
+        if let Some(canary) = &mut self.change.canary {
+            canary.start_over(is_canary_step, self.draft.time_ms);
+        }
+    }
+
+    fn resume(&mut self, author: Author) -> Result<(), Refused> {
+        self.check_resumable()?;
         if self.change.state == PendingState::Suspended {
+            self.change.suspended_by_recovery = false;
+            self.forget_approval();
             self.add_author(author);
-            let is_canary_step = self.change.is_at_canary();
-            if let Some(canary) = &mut self.change.canary {
-                canary.start_over(is_canary_step, self.draft.time_ms);
-            }
+            self.restart_canary();
         }
         let due_ms = self.change.at_ms.unwrap_or(self.change.due_ms);
         // A change that waits for a deployment has no time to miss.

@@ -12,6 +12,7 @@ use super::{Decided, Refused, approvals};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
 use crate::model::level::FEATURE_LEVEL;
+use crate::model::request::{Operation, Request};
 
 /// Tokens in one cluster at most.
 pub(super) const COUNT_MAX: usize = 10_000;
@@ -150,6 +151,36 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
         users: users.collect(),
     }
     .into())
+}
+
+/// Keeps an admin token that a person can use. One without a secret works only while a workloads file and its issuer do.
+pub(super) fn check_way_in(
+    before: &Machine,
+    next: &Machine,
+    request: &Request,
+    decided: &Decided,
+) -> Result<(), Refused> {
+    let mut writes = decided.writes.iter();
+    let Some(write) = writes.find(|write| write.object.kind() == Kind::Token) else {
+        return Ok(());
+    };
+    // The operator's token is in a file of the node, so its writes rely on no stored token. It stays a way in.
+    let relies_on_token = request
+        .writes
+        .iter()
+        .any(|one| one.operation == Operation::Rely && one.object.kind() == Kind::Token);
+    let has_way_in = |machine: &Machine| {
+        machine.tokens().all(|token| token.is_sign_in())
+            || machine.tokens().any(|token| {
+                token.kind == TokenKind::Admin && !token.expires() && token.hash.has_secret()
+            })
+    };
+    if !relies_on_token || has_way_in(next) || !has_way_in(before) {
+        return Ok(());
+    }
+    let message = "the cluster needs an admin token with a secret, or nobody could sign in while an issuer \
+                   is down; first run pennon token create --kind admin";
+    Err(invalid(decided, write, Fault::new("", message)))
 }
 
 fn parsed(write: &Write) -> Option<Token> {

@@ -60,18 +60,9 @@ pub(crate) fn long() -> bool {
 }
 
 fn made(cluster: u128, node: u64, writes: usize) -> (MemoryDisk, Vec<Acknowledged>) {
-    made_keeping(cluster, node, writes, &Network::default())
-}
-
-fn made_keeping(
-    cluster: u128,
-    node: u64,
-    writes: usize,
-    network: &Network,
-) -> (MemoryDisk, Vec<Acknowledged>) {
     let disk = MemoryDisk::new();
     let acknowledged = runtime().block_on(async {
-        let (raft, acknowledged) = single(&disk, cluster, node, writes, network).await;
+        let (raft, acknowledged) = single(&disk, cluster, node, writes, &Network::default()).await;
         raft.shutdown().await;
         acknowledged
     });
@@ -443,11 +434,7 @@ fn no_damage_to_any_file_loses_anything_without_a_word() {
 #[test]
 #[ignore = "slow"]
 fn one_damaged_snapshot_of_two_costs_nothing() {
-    let keeps = Network {
-        keep: Some(8),
-        ..Network::default()
-    };
-    let (disk, acknowledged) = made_keeping(CLUSTER, NODE, 40, &keeps);
+    let (disk, acknowledged) = made(CLUSTER, NODE, 40);
     let subject = Subject {
         files: files(&disk, &DIRS),
         disk,
@@ -473,11 +460,8 @@ fn one_damaged_snapshot_of_two_costs_nothing() {
 
 #[test]
 fn a_node_that_never_purged_needs_no_snapshot() {
-    let keeps = Network {
-        keep: Some(1000),
-        ..Network::default()
-    };
-    let (disk, acknowledged) = made_keeping(CLUSTER, NODE, 20, &keeps);
+    // Enough for the first snapshot, which purges nothing.
+    let (disk, acknowledged) = made(CLUSTER, NODE, 10);
     let subject = Subject {
         files: files(&disk, &DIRS),
         disk,
@@ -489,6 +473,7 @@ fn a_node_that_never_purged_needs_no_snapshot() {
         .filter(|file| file.ends_with(".snap"))
         .cloned()
         .collect();
+    assert_eq!(snapshots.len(), 1);
     let all = Damage::Delete {
         files: snapshots.clone(),
     };

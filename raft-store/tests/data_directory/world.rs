@@ -36,8 +36,6 @@ pub(crate) struct Acknowledged {
 /// Nodes that reach each other at once.
 #[derive(Clone, Default)]
 pub(crate) struct Network {
-    /// Entries kept behind a snapshot, when not as few as usual here.
-    pub(crate) keep: Option<u64>,
     pub(crate) nodes: Arc<Mutex<BTreeMap<String, Raft>>>,
 }
 
@@ -76,10 +74,9 @@ pub(crate) fn member(node: u64) -> Member {
 }
 
 /// Small figures, so that a few writes are enough for snapshots, purges and new segments.
-fn raft_options(keep: u64) -> RaftOptions {
+fn raft_options() -> RaftOptions {
     RaftOptions {
         snapshot_every: 8,
-        keep_behind_snapshot: keep,
         ..RaftOptions::default()
     }
 }
@@ -127,7 +124,7 @@ pub(crate) async fn open_with(
     let parts = RaftParts {
         node: identity.node,
         cluster: ClusterId::new(cluster),
-        options: raft_options(network.keep.unwrap_or(3)),
+        options: raft_options(),
         log: Arc::new(log),
         snapshots,
         history,

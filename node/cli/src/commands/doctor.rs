@@ -13,6 +13,7 @@ mod look;
 mod member;
 mod relay;
 mod seen;
+mod setup;
 mod workloads;
 
 use clap::Args;

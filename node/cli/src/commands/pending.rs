@@ -1,6 +1,7 @@
 //! `pennon pending` names a pending change by its id, and `pennon rollout` by its flag.
 
 mod action;
+mod recovered;
 mod start;
 
 use std::collections::BTreeSet;
@@ -46,6 +47,16 @@ pub struct ListArgs {
 pub struct IdArgs {
     /// ID of the pending change
     id: String,
+}
+
+#[derive(Args, Debug)]
+pub struct ResumeTarget {
+    /// ID of the pending change
+    #[arg(required_unless_present = "recovered")]
+    id: Option<String>,
+    /// As an admin, resume the changes that a recovery from a backup has suspended, with their approvals
+    #[arg(long)]
+    recovered: bool,
 }
 
 #[derive(Args, Debug)]
@@ -121,7 +132,7 @@ pub enum PendingVerb {
     /// Pause a change
     Pause(ActionArgs<IdArgs>),
     /// Resume a paused or suspended change
-    Resume(ActionArgs<IdArgs>),
+    Resume(ActionArgs<ResumeTarget>),
 }
 
 #[derive(Debug, Subcommand)]
@@ -339,7 +350,10 @@ impl PendingVerb {
                     .await
             }
             Self::Pause(args) => args.stop(context, PausePending::new(&args.target.id)).await,
-            Self::Resume(args) => args.resume(context, &args.target.id).await,
+            Self::Resume(args) => match &args.target.id {
+                Some(id) if !args.target.recovered => args.resume(context, id).await,
+                only => recovered::resume(context, only.as_deref(), &args.write_args()).await,
+            },
             Self::Move { action, at } => {
                 let id = &action.target.id;
                 let mut args = action.write_args();

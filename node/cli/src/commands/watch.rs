@@ -86,6 +86,10 @@ async fn follow(
         Some(token) => client.token(token),
         None => client,
     };
+    let client = match &context.renewed_token {
+        Some(renewed) => client.renewed_token(renewed.clone()),
+        None => client,
+    };
     let client = match &context.authority {
         Some(authority) => {
             client.root_certificate_from(authority.clone(), context.ca_file.as_deref())
@@ -126,9 +130,19 @@ async fn follow(
             return Ok(());
         };
         show_status(context, &before, &now)?;
-        let refused = now.last_error.as_ref().filter(|why| why.is_denied());
-        if let (Some(refused), false) = (refused, now.is_connected()) {
-            return Err(refused.clone().into()); // Its token was revoked: that does not pass.
+        let is_refused = now.last_error.as_ref().is_some_and(|why| why.is_denied());
+        // The client may only have had a JWT that has expired. If the current token is refused too, that does not pass.
+        if is_refused
+            && !now.is_connected()
+            && let Err(why) = context
+                .admin
+                .clone()
+                .with_stale_reads()
+                .call(get.clone())
+                .await
+            && why.is_denied()
+        {
+            return Err(why.into());
         }
         before = now;
     }

@@ -286,7 +286,12 @@ impl Editor {
         let mut notes = Vec::new();
         let moves_to = edit.project.clone();
         let moves_to = moves_to.filter(|_| edit.project != self.view.project_of(&object));
+        let replaces = edit.replace == Some(true);
         let edit = ids::read_edit(edit, &mut notes)?;
+        if replaces && edit.action != MemberAction::Add {
+            return Err(invalid("only an addition can replace the members"));
+        }
+        let needs_put = moves_to.is_some() || replaces;
         let found = self.view.object(&object).map(|found| &*found.value);
         let has_rules = |text| stored::segment_rules(text).is_some_and(|one| !one.rules.is_empty());
         match (edit.action, found) {
@@ -297,21 +302,25 @@ impl Editor {
             )),
             _ => {}
         }
-        // A change that waits adds or removes its keys, whatever the segment has by then. Only a put can set a project.
+        // A change that waits adds or removes its keys, whatever the segment has by then. Only a put can set a project, or both add and remove.
         let (change, write) = members_change(&object, &edit);
         // The leader also needs the keys that are members already, to take them out of a scheduled removal.
-        if (self.deferral.waits() || self.is_being_removed(&object, &edit)) && moves_to.is_none() {
+        if (self.deferral.waits() || self.is_being_removed(&object, &edit)) && !needs_put {
             let preview = build!(api::Preview {
                 warnings: notes,
                 changes: vec![change]
             });
             return self.complete(preview, vec![write], Naming::None);
         }
-        if self.is_large_segment(&object) && moves_to.is_none() {
+        if self.is_large_segment(&object) && !needs_put {
             return self.review_members(object, &edit, notes);
         }
         let written = stored::value(&self.view, &object);
         let mut segment = Segment::from_json(&written).unwrap_or_default();
+        if replaces {
+            let given = std::collections::HashSet::<&String>::from_iter(&edit.ids);
+            segment.included.retain(|key| given.contains(key));
+        }
         segment.edit_members(&edit);
         self.check_members("included", segment.included.len())?;
         self.check_members("excluded", segment.excluded.len())?;
@@ -319,7 +328,7 @@ impl Editor {
         let values = vec![(object, segment.to_json_like(&written))];
         let mut preview = self.review(Edited { values, notes })?;
         // Its author can only request it, so it will wait too.
-        if preview.needs_approval == Some(true) && moves_to.is_none() {
+        if preview.needs_approval == Some(true) && !needs_put {
             preview.changes = vec![change];
         }
         Ok(preview)

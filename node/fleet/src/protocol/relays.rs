@@ -6,6 +6,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::exposures::Event;
 use pennon_raft_store::machine::{Excerpt, ExcerptBase};
 use pennon_raft_store::tail::{Field, Tail};
+use pennon_raft_store::values::IssuerKeys;
 use serde::{Deserialize, Serialize};
 
 use super::reviews::ServiceCounts;
@@ -19,6 +20,9 @@ pub const UPDATE_FORMAT: u8 = 1;
 
 /// In the tail of a tally.
 pub const RELAY_PARTS: Field<Vec<RelayPart>> = Field::new("relays");
+
+/// In the tail of an update: the revision of the issuers' stored keys, and all of them by name.
+pub const ISSUER_KEYS: Field<(u64, BTreeMap<String, IssuerKeys>)> = Field::new("issuer_keys");
 
 /// By environment, the highest version that somebody wants receipts of.
 pub type Wanted = BTreeMap<EnvironmentKey, Version>;
@@ -38,6 +42,9 @@ pub struct Follow {
     /// The live reviews that it has.
     #[serde(default)]
     pub proposals: Vec<String>,
+    /// The revision of the issuers' keys that it has, if it has a workloads file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer_keys: Option<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

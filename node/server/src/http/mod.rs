@@ -55,6 +55,9 @@ pub struct App {
     pub(crate) workloads: Option<Arc<Workloads>>,
     pub(crate) disabled_reason: DisabledReason,
     pub(crate) integrations: Arc<Integrations>,
+    /// Whether this node belonged to no cluster when it started.
+    pub(crate) began_empty: bool,
+    pub(crate) setting_digests: Vec<(&'static str, String)>,
 }
 
 impl App {
@@ -82,6 +85,8 @@ impl App {
             workloads: None,
             disabled_reason: DisabledReason::default(),
             integrations: Arc::default(),
+            began_empty: false,
+            setting_digests: Vec::new(),
         }
     }
 

@@ -9,7 +9,9 @@ use flate2::read::GzDecoder;
 use pennon_cluster::peer::upstream::Upstream;
 use pennon_cluster::store::read_index::ReadIndexDriver;
 use pennon_evaluator::Version;
-use pennon_fleet::protocol::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
+use pennon_fleet::protocol::relays::{
+    FOLLOW_PATH, Follow, ISSUER_KEYS, UPDATE_FORMAT, Update, Wanted,
+};
 use pennon_fleet::protocol::reviews::OFFERS;
 use pennon_raft_store::codec::{self, BODY_LEN_MAX};
 use pennon_raft_store::level::FEATURE_LEVEL;
@@ -23,6 +25,7 @@ use super::outbox::Outbox;
 use super::reporter::Reporter;
 use crate::http::App;
 use crate::plane::DataPlane;
+use crate::workloads::StoredKeys;
 
 /// How long a node may send nothing. A response that keeps arriving has no limit.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
@@ -108,6 +111,7 @@ impl Follower {
                 .iter()
                 .map(|lease| lease.proposal.id.clone())
                 .collect(),
+            issuer_keys: self.app.workloads.as_ref().map(|one| one.stored_revision()),
         };
         let (sent, turn) = (self.plane.now(), self.upstream.turn());
         let body = self
@@ -121,6 +125,14 @@ impl Follower {
             .await;
         *needs_everything = applied.is_err();
         applied.inspect_err(|_| self.upstream.leave(turn))?;
+        if let Some((workloads, (revision, by_source))) =
+            self.app.workloads.as_ref().zip(tail.get(&ISSUER_KEYS))
+        {
+            workloads.set_stored(StoredKeys {
+                revision,
+                by_source,
+            });
+        }
         // The node got the request after it was sent, so this is no later than the node's proof. (I5)
         let fresh_at = update.fresh_ms.and_then(|ms| match u64::try_from(ms) {
             Ok(ms) => Some((sent + Duration::from_millis(ms)).min(self.plane.now())),

@@ -136,6 +136,7 @@ impl Node {
             workloads,
             disabled_reason,
             integrations,
+            setting_digests,
             shutdown_delay,
             client_retention,
             connections_max,
@@ -176,6 +177,8 @@ impl Node {
         app.cors_origins = CorsOrigins(cors_origins);
         app.disabled_reason = disabled_reason;
         app.connections_max = connections_max;
+        app.began_empty = identity.cluster.is_none();
+        app.setting_digests = setting_digests;
         app.workloads = store.start_workloads(workloads, clock.clone(), &stop).await;
         (app.oidc, app.integrations) = (oidc, Arc::new(integrations));
         let shared = Arc::new(Shared {
@@ -576,6 +579,9 @@ impl Shared {
         self.spawn(scheduler::run(core.clone(), integrations.clone()));
         self.spawn(webhooks::run(core.clone(), integrations.clone()));
         self.spawn(finalizer::run(core.clone()));
+        if let Some(workloads) = &self.app.workloads {
+            self.spawn(workloads.clone().replicate(core.clone()));
+        }
         self.spawn(fresh_nodes::watch_members(
             self.app.clone(),
             core.clone(),

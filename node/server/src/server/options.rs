@@ -105,6 +105,8 @@ pub struct Extensions {
     pub workloads: Option<WorkloadsFile>,
     pub disabled_reason: DisabledReason,
     pub integrations: Integrations,
+    /// The [digests](crate::setting_digests) of the settings that are read only at the start, by name.
+    pub setting_digests: Vec<(&'static str, String)>,
     /// How long a stopping node is not ready, and still serves.
     pub shutdown_delay: Duration,
     /// How long a client that is out of contact or rejected stays listed; a day by default.

@@ -11,11 +11,28 @@ use crate::http::App;
 use crate::http::health::PURPOSES;
 use crate::metrics::fleet::FleetSample;
 use crate::metrics::{MemberSample, RelaySample, Sample, Source};
+use crate::setting_digests::UNSET;
+
+impl App {
+    /// `None` while a node opens its log, which can take long.
+    fn has_data(&self) -> Option<bool> {
+        match self.core() {
+            Some(core) => Some(core.raft.last_log().is_some() || core.view().applied().is_some()),
+            None if self.began_empty => Some(false),
+            None => None,
+        }
+    }
+}
 
 impl Source for Arc<App> {
     fn sample(&self) -> Sample {
         let ready = |purpose| (purpose, self.obstacles(purpose).is_empty());
+        let mut setting_digests = self.setting_digests.clone();
+        let workloads = self.workloads.as_ref().map(|one| one.digest());
+        setting_digests.push(("workloads-file", workloads.unwrap_or_else(|| UNSET.into())));
         Sample {
+            setting_digests,
+            has_data: self.has_data(),
             name: self.name().to_owned(),
             ready: PURPOSES.map(ready).into(),
             connections: self.places.get().map_or(0, |places| places.in_use()),

@@ -1,6 +1,7 @@
 //! The contents of `--workloads-file`.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use openidconnect::url::Url;
@@ -12,13 +13,36 @@ use serde_json::Value;
 use crate::oidc::is_secure;
 
 /// The claims that say whose workload it is. Anyone can choose GitHub's audience, and the name of a branch.
-const OWNER_CLAIMS: [&str; 5] = [
-    "sub",
-    "repository_id",
-    "repository_owner_id",
-    "project_id",
-    "namespace_id",
+const OWNER_CLAIMS: [&[&str]; 7] = [
+    &["sub"],
+    &["repository_id"],
+    &["repository_owner_id"],
+    &["project_id"],
+    &["namespace_id"],
+    &["kubernetes.io", "namespace"],
+    &["kubernetes.io", "serviceaccount", "uid"],
 ];
+
+/// The names that lead to a claim, from the outermost one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ClaimPath(Vec<String>);
+
+impl ClaimPath {
+    pub(super) fn find<'a>(&self, claims: &'a Value) -> &'a Value {
+        self.0.iter().fold(claims, |outer, name| &outer[name])
+    }
+}
+
+/// As a key in TOML: `"kubernetes.io".namespace`.
+impl fmt::Display for ClaimPath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = self.0.iter().map(|name| match name.contains('.') {
+            true => format!("{name:?}"),
+            false => name.clone(),
+        });
+        f.write_str(&Vec::from_iter(names).join("."))
+    }
+}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -43,7 +67,7 @@ struct WrittenEntry {
 /// Which JWTs stand for one stored token.
 pub(super) struct Entry {
     pub(super) audience: String,
-    pub(super) claims: BTreeMap<String, String>,
+    pub(super) claims: BTreeMap<ClaimPath, String>,
     pub(super) token: TokenId,
     pub(super) source: KeySource,
 }
@@ -129,29 +153,48 @@ impl WrittenEntry {
         })
     }
 
-    fn checked_claims(&self) -> Result<BTreeMap<String, String>, String> {
-        if !OWNER_CLAIMS
-            .iter()
-            .any(|name| self.claims.contains_key(*name))
-        {
+    fn checked_claims(&self) -> Result<BTreeMap<ClaimPath, String>, String> {
+        let mut checked = BTreeMap::new();
+        for (name, value) in &self.claims {
+            add_claims(ClaimPath(vec![name.clone()]), value, &mut checked)?;
+        }
+        let owners =
+            OWNER_CLAIMS.map(|names| ClaimPath(names.iter().map(|&name| name.into()).collect()));
+        if !owners.iter().any(|owner| checked.contains_key(owner)) {
             return Err(format!(
                 "claims must name the owner with one of {}; otherwise a stranger's JWT could match",
-                OWNER_CLAIMS.join(", ")
+                owners.map(|owner| owner.to_string()).join(", ")
             ));
         }
-        let checked = self
-            .claims
-            .iter()
-            .map(|(name, value)| match claim_text(value) {
-                Some(text) if text.contains('*') => Err(format!(
-                    "the claim {name} is compared exactly, so it cannot contain \
-                     *; use several entries, or another claim"
-                )),
-                Some(text) if !text.is_empty() => Ok((name.clone(), text)),
-                _ => Err(format!(
-                    "the claim {name} must be one text, number or boolean"
-                )),
-            });
-        checked.collect()
+        Ok(checked)
+    }
+}
+
+/// Adds a claim, or those of a table.
+fn add_claims(
+    path: ClaimPath,
+    value: &Value,
+    checked: &mut BTreeMap<ClaimPath, String>,
+) -> Result<(), String> {
+    if let Some(table) = value.as_object().filter(|table| !table.is_empty()) {
+        for (name, inner) in table {
+            let mut longer = path.clone();
+            longer.0.push(name.clone());
+            add_claims(longer, inner, checked)?;
+        }
+        return Ok(());
+    }
+    match claim_text(value) {
+        Some(text) if text.contains('*') => Err(format!(
+            "the claim {path} is compared exactly, so it cannot contain \
+             *; use several entries, or another claim"
+        )),
+        Some(text) if !text.is_empty() => {
+            checked.insert(path, text);
+            Ok(())
+        }
+        _ => Err(format!(
+            "the claim {path} must be one text, number or boolean"
+        )),
     }
 }

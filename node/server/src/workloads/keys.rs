@@ -1,6 +1,6 @@
 //! The public keys of one source, kept current by a task of their own.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,12 +10,14 @@ use openidconnect::core::CoreJsonWebKeySet;
 use openidconnect::url::Url;
 use pennon_cluster::offload::in_place;
 use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, excerpt};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::config::{KeyPlace, KeySource};
+use super::replicated::{self, StoredKeys};
 use super::saved::SavedKeys;
 
 const FETCH_MAX: Duration = Duration::from_secs(4);
@@ -35,7 +37,34 @@ pub(super) struct KeyState {
     /// Why the last fetch failed.
     pub(super) error: Option<String>,
     pub(super) fetches: u64,
+    /// Of its source among the cluster's stored keys, as of the last fetch.
+    pub(super) name: Option<String>,
     is_pausing: bool,
+}
+
+impl KeyState {
+    fn replace(&mut self, keys: CoreJsonWebKeySet, fetched_ms: u64) {
+        self.fetched_ms = fetched_ms;
+        if keys != *self.keys {
+            self.keys = keys.into();
+        }
+    }
+
+    /// Takes the cluster's keys if they are newer, unless the issuer itself has responded.
+    fn fall_back(&mut self, stored: &StoredKeys) {
+        let found = self
+            .name
+            .as_ref()
+            .and_then(|name| stored.by_source.get(name));
+        let Some(found) = found else { return };
+        if self.error.is_none() || found.fetched_ms <= self.fetched_ms {
+            return;
+        }
+        match CoreJsonWebKeySet::deserialize(json!({"keys": found.keys})) {
+            Ok(keys) => self.replace(keys, found.fetched_ms),
+            Err(why) => tracing::warn!(issuer = found.issuer, "cannot read the stored keys: {why}"),
+        }
+    }
 }
 
 pub(super) struct Keys {
@@ -47,7 +76,11 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Begins with the saved keys, so that an issuer that is down delays nothing.
-    pub(super) async fn follow(source: KeySource, saved: SavedKeys) -> Self {
+    pub(super) async fn follow(
+        source: KeySource,
+        saved: SavedKeys,
+        stored: watch::Receiver<StoredKeys>,
+    ) -> Self {
         let (keys, fetched_ms) = saved.load(&source).await;
         let (sender, state) = watch::channel(KeyState {
             keys: keys.into(),
@@ -55,7 +88,16 @@ impl Keys {
             ..KeyState::default()
         });
         let wanted = Arc::new(Notify::new());
-        let task = keep_current(source.clone(), saved, sender, wanted.clone());
+        let task = {
+            let (source, wanted) = (source.clone(), wanted.clone());
+            async move {
+                tokio::join!(
+                    keep_current(&source, &saved, &stored, &sender, &wanted),
+                    follow_stored(stored.clone(), &sender),
+                    keep_saved(&source, &saved, sender.subscribe()),
+                );
+            }
+        };
         Self {
             source,
             state,
@@ -83,17 +125,41 @@ impl Keys {
     }
 }
 
+/// A new member or relay often gets the cluster's keys only after its first fetch has failed.
+async fn follow_stored(mut stored: watch::Receiver<StoredKeys>, state: &watch::Sender<KeyState>) {
+    while stored.changed().await.is_ok() {
+        state.send_modify(|state| state.fall_back(&stored.borrow()));
+    }
+}
+
+/// A save that fails is tried again after the next fetch.
+async fn keep_saved(source: &KeySource, saved: &SavedKeys, mut state: watch::Receiver<KeyState>) {
+    let mut on_disk = Weak::new();
+    while state.changed().await.is_ok() {
+        let current = state.borrow().clone();
+        let keys = Arc::downgrade(&current.keys);
+        let has_keys = current.fetched_ms > 0;
+        if has_keys
+            && !keys.ptr_eq(&on_disk)
+            && saved.store(source, &current.keys, current.fetched_ms).await
+        {
+            on_disk = keys;
+        }
+    }
+}
+
 async fn keep_current(
-    source: KeySource,
-    saved: SavedKeys,
-    state: watch::Sender<KeyState>,
-    wanted: Arc<Notify>,
+    source: &KeySource,
+    saved: &SavedKeys,
+    stored: &watch::Receiver<StoredKeys>,
+    state: &watch::Sender<KeyState>,
+    wanted: &Notify,
 ) {
     let issuer = source.issuer.as_str();
-    let mut is_saved = false;
     loop {
         let began_ms = saved.clock.unix_ms();
-        let fetched = attempt(FETCH_MAX, fetch(&source)).await;
+        let name = in_place(|| replicated::name(source));
+        let fetched = attempt(FETCH_MAX, fetch(source)).await;
         match (&fetched, &state.borrow().error) {
             (Err(why), last) if last.as_ref() != Some(why) => {
                 tracing::warn!(
@@ -110,22 +176,14 @@ async fn keep_current(
         };
         state.send_modify(|state| {
             state.error = fetched.as_ref().err().cloned();
-            if let Ok(keys) = fetched {
-                state.fetched_ms = began_ms;
-                if keys != *state.keys {
-                    state.keys = keys.into();
-                    is_saved = false;
-                }
+            state.name = name;
+            match fetched {
+                Ok(keys) => state.replace(keys, began_ms),
+                Err(_) => state.fall_back(&stored.borrow()),
             }
             state.fetches += 1;
             state.is_pausing = true;
         });
-        let current = state.borrow().clone();
-        if !is_saved && current.error.is_none() {
-            is_saved = saved
-                .store(&source, &current.keys, current.fetched_ms)
-                .await;
-        }
         sleep(PAUSE_MIN).await;
         // Created before the pause ends, so that it misses no request.
         let requested = wanted.notified();

@@ -10,12 +10,13 @@ use pennon_cluster::clock::Clock;
 use pennon_evaluator::SecretHash;
 use pennon_raft_store::disk::{Disk, Open, read_whole};
 use pennon_raft_store::raft::Blocking;
+use pennon_raft_store::values::IssuerKeys;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::config::{KeyPlace, KeySource};
 
-const DIRECTORY: &str = "workload-keys";
+const DIRECTORY: &str = IssuerKeys::DIRECTORY;
 const LEN_MAX: u64 = 2 << 20;
 
 #[derive(Clone)]

@@ -394,3 +394,78 @@ async fn discovery_finds_keys_only_at_the_issuer() {
         assert!(outcome.contains(expected), "{name}: {outcome}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_can_match_a_namespace() {
+    let claims = "claims = { 'kubernetes.io' = { namespace = 'shop' } }\njwks-file = 'keys.json'";
+    let machine = Machine::new(&entry("shoptoken", claims));
+    let signer = Signer::new("k1");
+    machine.publish("keys.json", &[&signer]);
+    let workloads = machine.start().await;
+    let refusal = r#"no workload matches its claims: "kubernetes.io".namespace = "#;
+    for (claim, expected) in [
+        (
+            json!({"namespace": "shop", "pod": {"name": "a"}}),
+            "shoptoken".to_owned(),
+        ),
+        (
+            json!({"namespace": "shop-2"}),
+            format!("{refusal}\"shop-2\""),
+        ),
+        (json!("shop"), format!("{refusal}null")),
+    ] {
+        let jwt = signer.sign(json!({"kubernetes.io": claim}));
+        assert_eq!(outcome(&workloads, &jwt).await, expected);
+    }
+}
+
+/// What a cluster would store of this signer, fetched a second ago.
+fn stored(name: String, signer: &Signer) -> StoredKeys {
+    let keys = pennon_raft_store::values::IssuerKeys {
+        issuer: ISSUER.into(),
+        keys: vec![signer.public().as_object().unwrap().clone()],
+        fetched_ms: NOW_MS - 1_000,
+    };
+    StoredKeys {
+        revision: 1,
+        by_source: [(name, keys)].into(),
+    }
+}
+
+#[tokio::test]
+async fn stored_keys_stand_in_only_for_their_own_url_and_never_for_a_file() {
+    // It is bound, so that no other test gets it, but refuses connections.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let closed = socket.local_addr().unwrap().port();
+    let url = |path: &str| {
+        format!("claims.sub = '{path}'\njwks-url = 'http://127.0.0.1:{closed}/{path}'")
+    };
+    let entries = [
+        entry("shoptoken", &url("shop")),
+        entry("othertoken", &url("other")),
+        entry(
+            "filetoken",
+            "claims.sub = 'file'\njwks-file = 'missing.json'",
+        ),
+    ];
+    let machine = Machine::new(&entries.concat());
+    let workloads = machine.start().await;
+    let names = Vec::from_iter(
+        workloads
+            .entries()
+            .iter()
+            .map(|(entry, _)| replicated::name(&entry.source)),
+    );
+    assert_eq!(names[2], None);
+    let signer = Signer::new("k1");
+    workloads.set_stored(stored(names[0].clone().unwrap(), &signer));
+    assert_eq!(
+        outcome(&workloads, &signer.sign(json!({}))).await,
+        "shoptoken"
+    );
+    for subject in ["other", "file"] {
+        let refusal = outcome(&workloads, &signer.sign(json!({"sub": subject}))).await;
+        assert!(refusal.starts_with("no workload matches"), "{refusal}");
+    }
+}

@@ -104,7 +104,7 @@ pub(super) async fn verify(
             continue;
         };
         let mut wanted = entry.claims.iter();
-        if wanted.all(|(name, value)| claim_text(&claims[name]).as_ref() == Some(value)) {
+        if wanted.all(|(path, value)| claim_text(path.find(claims)).as_ref() == Some(value)) {
             return Ok(Verdict {
                 token: entry.token.clone(),
                 expires_ms,
@@ -116,7 +116,7 @@ pub(super) async fn verify(
     }
     let received = names
         .iter()
-        .map(|name| format!("{name} = {}", quoted(&claims[name])));
+        .map(|path| format!("{path} = {}", quoted(path.find(claims))));
     Err(JwtError::Claims(Vec::from_iter(received).join(", ")))
 }
 

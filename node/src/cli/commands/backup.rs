@@ -4,10 +4,12 @@
 //! what was shown and agreed to.
 
 mod download;
+mod series;
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -54,6 +56,7 @@ use serde_json::{Value, json};
 Examples:
   pennon backup flags.backup            save a consistent backup from any node
   pennon backup - | gzip > flags.gz     verify one, and write it to standard output
+  pennon backup flags.backup --keep 7   save flags-TIME.backup, and keep the newest seven
   pennon backup verify flags.backup     verify its checksums and recompile its flags
 
 Backups do not include exposures or exposure counts."
@@ -69,6 +72,10 @@ pub(crate) struct BackupCommand {
     /// Overwrite the file if it exists
     #[arg(long)]
     force: bool,
+
+    /// Add the time to the file's name, and delete all but the newest N backups of that name
+    #[arg(long, value_name = "N", conflicts_with = "force")]
+    keep: Option<NonZeroUsize>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -107,6 +114,9 @@ pub(crate) struct RestoreCommand {
 pub(crate) async fn backup(command: BackupCommand, context: CliContext) -> Result<(), Failure> {
     match (command.command, command.file) {
         (Some(BackupSubcommand::Verify { file }), _) => check(&context.terminal, &file),
+        (None, Some(file)) if let Some(keep) = command.keep => {
+            series::add(&context, &file, keep).await
+        }
         (None, Some(file)) => download::take(&context, &file, command.force).await,
         (None, None) => Err(Failure::usage("a backup file name is required")),
     }

@@ -16,6 +16,8 @@ use serde_json::json;
 use super::tls::{self, url_host};
 
 const UNIT: &str = include_str!("../../../deploy/systemd/pennon.service");
+const BACKUP_UNIT: &str = include_str!("../../../deploy/systemd/pennon-backup.service");
+const BACKUP_TIMER: &str = include_str!("../../../deploy/systemd/pennon-backup.timer");
 const INSTALL_SCRIPT: &str = include_str!("init/install.sh");
 const INVENTORY_FILE: &str = "hosts.json";
 const TOKEN_FILE: &str = "operator.token";
@@ -81,7 +83,7 @@ impl InitCommand {
             if index.is_none() {
                 inventory.hosts.push(host.clone());
             }
-            self.write_folder(host, &settings(&name, host, &inventory.join))?;
+            self.write_folder(&name, host, &inventory.join)?;
             write(
                 &self.dir.join(INVENTORY_FILE),
                 &format!("{:#}\n", json!(inventory)),
@@ -108,7 +110,7 @@ impl InitCommand {
             let folder = self.dir.join(host);
             match folder.join("node.toml").exists() {
                 true => self.write_certificate(host)?,
-                false => self.write_folder(host, &settings(&name, host, &inventory.join))?,
+                false => self.write_folder(&name, host, &inventory.join)?,
             }
             nodes.push((name, folder.display().to_string()));
         }
@@ -191,14 +193,25 @@ impl InitCommand {
         write(&folder.join("install"), INSTALL_SCRIPT, 0o755)
     }
 
-    fn write_folder(&self, host: &str, settings: &str) -> Result<(), Failure> {
+    fn write_folder(&self, name: &str, host: &str, join: &[String]) -> Result<(), Failure> {
         let folder = self.dir.join(host);
         self.write_certificate(host)?;
         let binary = std::env::current_exe()
             .map_err(|why| Failure::other(format!("cannot find this binary: {why}")))?;
         copy(&binary, &folder.join("pennon"))?;
         copy(&self.dir.join(TOKEN_FILE), &folder.join(TOKEN_FILE))?;
-        write(&folder.join("node.toml"), settings, 0o644)?;
+        write(
+            &folder.join("node.toml"),
+            &settings(name, host, join),
+            0o644,
+        )?;
+        let variables = format!(
+            "PENNON_URL=https://{}:7400\nPENNON_CA_FILE=/etc/pennon/ca.pem\n",
+            url_host(host)
+        );
+        write(&folder.join("backup.env"), &variables, 0o644)?;
+        write(&folder.join("pennon-backup.service"), BACKUP_UNIT, 0o644)?;
+        write(&folder.join("pennon-backup.timer"), BACKUP_TIMER, 0o644)?;
         write(&folder.join("pennon.service"), UNIT, 0o644)
     }
 

@@ -1,6 +1,7 @@
 //! `pennon recover`: a new cluster from what is left of one that has lost its quorum. It changes neither the backup nor
 //! the old directory.
 
+mod listed;
 mod owner;
 mod relays;
 
@@ -46,6 +47,7 @@ Use this only when no node reaches a quorum; otherwise use pennon cluster replac
 Choose the most up-to-date node, because writes it did not receive are lost. The new cluster has a
 new ID and higher versions than the old one, so clients switch to it and never switch back.
 Only the new directory is written. A survivor's events are kept; a backup has none.
+From a backup, open changes are suspended, except disables.
 A flag stays off if a relay in --url knows that it was turned off later.
 --replace asks the old members and those in --url for a quorum; with TLS, give --ca-file.")]
 pub(crate) struct RecoverCommand {
@@ -118,6 +120,7 @@ impl RecoverCommand {
                 age(remains.machine().time_ms(), first.unix_ms)
             ),
         };
+        let key_ages = listed::key_ages(remains.machine(), first.unix_ms);
         let (recovered, damage) = remains
             .recover(&disk, &first, &amendments)
             .map_err(|why| failed(&why))?;
@@ -136,6 +139,7 @@ impl RecoverCommand {
             ));
         }
         terminal.note(warning);
+        key_ages.iter().for_each(|line| terminal.note(shown(line)));
         self.report(terminal, &first, recovered, &kept_off)
     }
 
@@ -207,6 +211,7 @@ impl RecoverCommand {
                 "disabled": self.disable,
                 "kept_off": kept_off,
                 "replaced": self.replace.is_some(),
+                "open_changes": listed::changes_as_json(&recovered),
             }));
         }
         terminal.line(format!(
@@ -219,6 +224,7 @@ impl RecoverCommand {
         for (name, url) in kept_off {
             terminal.line(shown(&format!("{name} stays off, as at the relay {url}")))?;
         }
+        listed::print_changes(terminal, &recovered)?;
         let old_nodes = match self.replace {
             Some(_) => {
                 "Old members stop when they meet the new cluster; keep its operator token and CA the same. Next:"
@@ -242,6 +248,13 @@ impl RecoverCommand {
             "Start the others with empty directories. Without autopilot, give them --learner \
              and run pennon cluster add NAME.",
         );
+        let mut open = recovered.open_changes.iter();
+        if open.any(|(_, change)| change.awaits_recovery()) {
+            steps.push(
+                "Cancel the suspended changes that were cancelled since the backup. \
+                 Then, as an admin: pennon pending resume --recovered",
+            );
+        }
         for (number, step) in (1..).zip(steps) {
             terminal.line(format!("  {number}. {step}"))?;
         }
@@ -294,8 +307,8 @@ fn backup_warning(last_change_ms: u64, now_ms: u64) -> String {
     let age = age(last_change_ms, now_ms);
     format!(
         "warning: the backup's newest change is {age}. Everything later is undone: \
-         flags that were disabled since are on again unless a relay or --disable names them, revoked tokens work again, \
-         and scheduled changes run again. A backup has no events, so running experiments lose their subjects so far. \
+         flags that were disabled since are on again unless a relay or --disable names them, \
+         and revoked tokens work again. A backup has no events, so running experiments lose their subjects so far. \
          Webhooks are sent the retained history again, under new ids."
     )
 }

@@ -78,6 +78,9 @@ pub(crate) struct RelayCommand {
     /// TOML file that maps the JWTs of pods to stored tokens, as for pennon serve
     #[arg(long, env = "PENNON_WORKLOADS_FILE", value_name = "FILE")]
     workloads_file: Option<PathBuf>,
+    /// CAs to trust for the issuers of workloads, besides the system's
+    #[arg(long, env = "PENNON_OUTBOUND_CA_FILE", value_name = "FILE")]
+    outbound_ca_file: Option<PathBuf>,
     /// The reason that OFREP gives for a disabled flag, as for pennon serve [default: auto]
     #[arg(long, env = "PENNON_OFREP_DISABLED_REASON", value_name = "REASON")]
     ofrep_disabled_reason: Option<DisabledReason>,
@@ -109,7 +112,8 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
     take_files()?;
     // Issuers are all that a relay reaches through the proxy of the environment.
     if command.workloads_file.is_some() {
-        outbound::configure(None).map_err(|why| Failure::usage(why.to_string()))?;
+        outbound::configure(command.outbound_ca_file.as_deref())
+            .map_err(|why| Failure::usage(why.to_string()))?;
         outbound::log_proxies();
     }
     let mut signals = Signals::take()?;

@@ -29,6 +29,7 @@ use pennon_server::oidc::Provider;
 use pennon_server::releases::webhooks::Webhooks;
 use pennon_server::releases::{Integrations, Prometheus};
 use pennon_server::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
+use pennon_server::setting_digests;
 use pennon_server::settings::{self, Additional, Given, LogFormat, Settings, SettingsError};
 use pennon_server::workloads::WorkloadsFile;
 use rand::RngExt;
@@ -226,8 +227,38 @@ fn read_sinks(file: Option<PathBuf>) -> Result<Vec<Sink>, Failure> {
         .map_err(|why| Failure::usage(format!("--sinks-file {}: {why}", file.display())))
 }
 
+/// A member that differs in one of these fails only when a request reaches it, or once it leads.
+fn digests_of(settings: &Additional) -> Vec<(&'static str, String)> {
+    // Whoever reads a file for its settings reports that it cannot be read.
+    let of_file = |file: &Option<PathBuf>| match file.as_deref().map(pennon_client::read_text) {
+        Some(Ok(text)) => setting_digests::of_toml(&text),
+        Some(Err(_)) | None => setting_digests::UNSET.into(),
+    };
+    let webhook_allow = settings.webhook_allow.as_deref().unwrap_or_default();
+    vec![
+        ("sinks-file", of_file(&settings.sinks_file)),
+        ("oidc-file", of_file(&settings.oidc_file)),
+        ("prometheus-file", of_file(&settings.prometheus_file)),
+        (
+            "prometheus-url",
+            setting_digests::of_list(settings.prometheus_url.as_slice()),
+        ),
+        ("webhook-allow", setting_digests::of_list(webhook_allow)),
+        (
+            "cors-origin",
+            setting_digests::of_list(&settings.cors_origin),
+        ),
+        ("autopilot", settings.autopilot.unwrap_or(false).to_string()),
+        (
+            "ofrep-disabled-reason",
+            format!("{:?}", settings.ofrep_disabled_reason.unwrap_or_default()).to_lowercase(),
+        ),
+    ]
+}
+
 /// Turns the settings that `serve` and `dev` share into what a node starts with, and reads the files that they name.
 pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat), Failure> {
+    let setting_digests = digests_of(&additional);
     // No `..` here: a new setting must fail to compile until it has an effect.
     let Additional {
         allowed_host,
@@ -281,6 +312,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         client_retention: client_retention.map(|time| time.0),
         connections_max: max_connections.map(Into::into),
         feature_level_max: max_feature_level,
+        setting_digests,
         integrations: Integrations {
             prometheus,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,

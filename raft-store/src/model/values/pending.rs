@@ -117,6 +117,9 @@ pub struct PendingChange {
     /// Whether the flag was disabled under its rollout, which was not resumed since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_disabled: bool,
+    /// Whether only a recovery from a backup has suspended it. It keeps its approval, with which an admin can resume it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspended_by_recovery: bool,
     /// What the guard saw at the last step or at the rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<Evidence>,
@@ -303,6 +306,8 @@ pub enum PendingAction {
     Split,
     /// Whether the deployment that a change waits for is complete.
     Deployed(bool),
+    /// An admin ends the suspension by a recovery. The authors and the approval stay.
+    ResumeRecovered,
 }
 
 /// The subjects who keep their individual target.
@@ -492,6 +497,11 @@ impl PendingChange {
     /// Whether it turns flags off and changes nothing else. Such a change is never suspended.
     pub fn only_disables(&self) -> bool {
         self.shortcut.is_none() && self.writes.iter().all(PendingWrite::only_disables)
+    }
+
+    /// Whether an admin can resume it with the others that a recovery has suspended.
+    pub fn awaits_recovery(&self) -> bool {
+        self.state == PendingState::Suspended && self.suspended_by_recovery
     }
 
     /// Whether a step that was due at `due_ms` is too late to be applied without a new decision.

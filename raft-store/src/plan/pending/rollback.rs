@@ -26,7 +26,7 @@ impl Transition<'_> {
         let mut writes = Vec::new();
         if let (Ok(mut policy), Ok(flag)) = (Policy::from_json(&written), flag_of(machine, &object))
         {
-            let is_suspended = open.state == PendingState::Suspended;
+            let is_suspended = open.state == PendingState::Suspended && !open.suspended_by_recovery;
             if !has_unknown_suspension(is_suspended, open.writes[0].shown.is_some()) {
                 open.end_launch(&mut policy, &flag);
             }

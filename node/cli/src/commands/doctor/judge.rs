@@ -14,6 +14,7 @@ use super::environments::{environments, is_of_clients};
 use super::finding::{Finding, State};
 use super::member::{self, is_loopback};
 use super::seen::{Access, Given, Reached, Ready, Refusal, Seen, Silence};
+use super::setup;
 use crate::commands::cluster::tolerance;
 
 /// An answer that took longer is worth a look, in milliseconds.
@@ -42,6 +43,7 @@ pub(super) fn judge(seen: &Seen) -> Vec<Finding> {
         Err(refusal) => found.push(unseen_cluster(refusal)),
     }
     found.extend(member::all(seen));
+    found.extend(setup::settings(seen));
     found.extend(clocks(seen));
     found.extend(environments(seen));
     found.extend(node_findings(seen));
@@ -77,11 +79,24 @@ fn addresses(given: &[Given]) -> Vec<Finding> {
         .iter()
         .filter_map(|one| Some((one.place.url.as_str(), one.cluster_id()?)));
     let first = known.next();
-    given.iter().map(|one| address(one, first)).collect()
+    let is_member = |name: &str| {
+        let clusters = given.iter().filter_map(|one| one.cluster.as_ref().ok());
+        clusters
+            .flat_map(|cluster| &cluster.members)
+            .any(|member| member.name == name)
+    };
+    given
+        .iter()
+        .map(|one| address(one, first, is_member))
+        .collect()
 }
 
 /// Judges an address beside the first one of which the cluster is known.
-fn address(given: &Given, first: Option<(&str, &str)>) -> Finding {
+fn address(
+    given: &Given,
+    first: Option<(&str, &str)>,
+    is_member: impl Fn(&str) -> bool,
+) -> Finding {
     const CHECK: &str = "address";
     let url = &given.place.url;
     let node = match &given.place.node {
@@ -104,6 +119,10 @@ fn address(given: &Given, first: Option<(&str, &str)>) -> Finding {
         return Finding::new(State::Good, CHECK, format!("{url}: relay {name} responds"));
     }
     let name = node.numbers.about("node").unwrap_or("a node");
+    // The member check names it.
+    if first.is_some() && setup::has_no_data(node) && is_member(name) {
+        return Finding::new(State::Good, CHECK, format!("{url}: {name} responds"));
+    }
     if let (Some(_), None, Ready::No(why)) = (first, given.cluster_id(), &node.ready) {
         // Only its metrics can show that it has no cluster.
         if node.numbers.about("node").is_none() {
@@ -226,7 +245,8 @@ fn unseen_cluster(refusal: &Refusal) -> Finding {
 }
 
 fn of_cluster(cluster: &Cluster, seen: &Seen) -> Vec<Finding> {
-    let found = [cut_off(cluster, seen).unwrap_or_else(|| verdict(cluster))].into_iter();
+    let cause = cut_off(cluster, seen).or_else(|| setup::lost_majority(seen, cluster));
+    let found = [cause.unwrap_or_else(|| verdict(cluster))].into_iter();
     let more = [
         voters(cluster),
         changing(cluster),

@@ -124,7 +124,10 @@ pub(super) fn base(given: &[Given]) -> Option<usize> {
         let is_ready = !node.is_ok_and(|node| matches!(node.ready, Ready::No(_)));
         let lag = node.ok().and_then(Node::lag);
         let is_fresh = lag.is_some_and(|lag| lag <= Admin::LAG_MAX);
-        cluster.map(|cluster| (cluster.leader.is_some(), cluster.term, is_ready, is_fresh))
+        let has_data = !node.is_ok_and(super::setup::has_no_data);
+        let rank =
+            cluster.map(|cluster| (cluster.leader.is_some(), cluster.term, is_ready, is_fresh));
+        (has_data, rank)
     });
     best.or_else(|| nodes().next()).map(|(at, _)| at)
 }

@@ -14,6 +14,7 @@ use pennon_editing::limits::is_everywhere;
 use super::finding::{Finding, State};
 use super::judge::unreached;
 use super::seen::{Node, Numbers, Place, Ready, Seen, value};
+use super::setup;
 use crate::commands::cluster::LAG_USUAL;
 use crate::failure::RENEWAL;
 use crate::output::terminal::{age, json_name};
@@ -50,6 +51,10 @@ pub(super) fn all(seen: &Seen) -> Vec<Finding> {
     let mut members: Vec<&Member> = cluster.members.iter().collect();
     members.sort_by_key(|member| &member.name);
     let each = members.into_iter().map(|member| {
+        // Everything else that is wrong with it follows from this.
+        if setup::is_emptied(seen, member) {
+            return vec![setup::emptied(member, cluster)];
+        }
         let place = seen.advertised.iter().find(|one| one.id == member.id);
         let mut found: Vec<Finding> = place
             .and_then(|at| {
@@ -212,7 +217,10 @@ fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> 
         complaint(node),
     ];
     let mut found: Vec<Finding> = found.into_iter().flatten().collect();
-    found.extend(super::workloads::problems(numbers));
+    // An empty node lacks every token.
+    if !setup::has_no_data(node) {
+        found.extend(super::workloads::problems(numbers));
+    }
     let found = match found.is_empty() {
         true => vec![Finding::new(State::Good, "member", facts(node, member))],
         false => found,

@@ -24,6 +24,11 @@ pub(super) fn problems(numbers: &Numbers) -> Vec<Finding> {
                 "Remove the entry, or give it the ID of a valid token from \
                  pennon token create --id ID --no-secret.",
             ),
+            Some("no-keys") => (
+                format!("it has no keys for workload {entry}, so it refuses every JWT of that"),
+                "Its log says why. Check the issuer, and the entry's \
+                 jwks-file, jwks-url and ca-file.",
+            ),
             _ => (
                 format!(
                     "the keys of workload {entry} cannot be refreshed, so \

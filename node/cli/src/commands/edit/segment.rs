@@ -20,7 +20,13 @@ use crate::remote::connection::CliContext;
 #[derive(Debug, Subcommand)]
 pub enum SegmentVerb {
     /// Add subjects to a segment, creating it if necessary
-    Add(Members),
+    Add {
+        #[command(flatten)]
+        members: Members,
+        /// Also remove the included subjects that are not given
+        #[arg(long)]
+        replace: bool,
+    },
     /// Remove subjects from a segment's included and excluded lists
     Remove(Members),
     /// Keep subjects out of a segment, even if a rule matches
@@ -59,8 +65,9 @@ pub struct Members {
 
 impl SegmentVerb {
     pub(crate) async fn run(self, context: &CliContext) -> Result<(), Failure> {
+        let replaces = matches!(self, Self::Add { replace: true, .. });
         let (action, args) = match self {
-            Self::Add(members) => ("add", members),
+            Self::Add { members, .. } => ("add", members),
             Self::Remove(members) => ("remove", members),
             Self::Exclude(members) => ("exclude", members),
             Self::Usage(named) => return usage(context, &named.scope.env, &named.segment).await,
@@ -75,10 +82,11 @@ impl SegmentVerb {
             segment: args.named.segment,
             action: action.into(),
             ids: Some(ids),
+            replace: replaces.then_some(true),
             project: args.project
         }));
         let request = build!(PreviewRequest { members });
-        let summary = format!("{action} subjects");
+        let summary = format!("{} subjects", if replaces { "replace" } else { action });
         args.review
             .save_noting(context, request, &summary, &notes)
             .await

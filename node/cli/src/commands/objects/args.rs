@@ -210,7 +210,12 @@ fn kind_command(spec: &KindSpec) -> Command {
     command
         .hide(matches!(
             spec.kind,
-            Kind::Predecessor | Kind::Pause | Kind::Alert | Kind::AppliedFile | Kind::Overlay
+            Kind::Predecessor
+                | Kind::IssuerKeys
+                | Kind::Pause
+                | Kind::Alert
+                | Kind::AppliedFile
+                | Kind::Overlay
         ))
         .mut_subcommands(|verb| match is_bookkeeping(spec.kind, verb.get_name()) {
             true => verb.hide(true),

@@ -56,7 +56,10 @@ impl KnownToken {
         match (self.hash, &stored) {
             (Some(hash), _) => value["sha256"] = hash.to_string().into(),
             (None, Some(stored)) => value["sha256"] = stored.value["sha256"].clone(),
-            (None, None) => {}
+            (None, None) => {
+                let random = SecretHash::of(&value["sha256"].to_string());
+                value["sha256"] = random.without_secret().to_string().into();
+            }
         }
         let expected = match &stored {
             Some(stored) if self.is_unchanged(stored, &value)? => {

@@ -119,7 +119,7 @@ export function followFindings(page, report, only) {
 export function followRestartsElsewhere(page, report) {
   const isElsewhere = (/** @type {CheckFinding} */ { check, environment = page.env }) =>
     check === 'restarts' && environment !== page.env;
-  const request = () => ask(path('findings'), {}, page.signal);
+  const request = () => ask(path('findings'), { check: 'restarts' }, page.signal);
   // The page's own findings report a failure.
   poll(
     page.signal,

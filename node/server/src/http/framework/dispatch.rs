@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -128,6 +129,10 @@ async fn serve(app: Arc<App>, rows: Rows, request: Request) -> Response {
     // Appended, because the handler may have set its own Vary.
     for (name, value) in &cors {
         response.headers_mut().append(name, value.clone());
+    }
+    // hyper caches this header and never moves it back, so it would keep the time of a clock that was corrected.
+    if let Ok(date) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())) {
+        response.headers_mut().insert(http::header::DATE, date);
     }
     if let Some(operation) = asked.get() {
         let metrics = app.metrics();

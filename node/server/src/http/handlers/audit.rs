@@ -59,6 +59,8 @@ struct Filter {
     search: Option<String>,
     /// The one object that the kind, the environment and the key name.
     object: Option<ObjectId>,
+    /// All objects with the key, if it does not name one.
+    with_key: Option<Vec<ObjectId>>,
     /// The objects that decide the wanted flag.
     inputs: Option<BTreeSet<ObjectId>>,
     /// The tags and the project of that flag, by which applications select it.
@@ -97,6 +99,13 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let below = before.min(upper(decided)).or(upper(decided));
     let page = call.core()?.consult(move |changes| {
         filter.find_near_inputs();
+        if let (Some(key), None) = (&filter.key, &filter.object) {
+            filter.with_key = Some(changes.objects_with_key(key)?);
+        }
+        let below = match filter.to_ms.zip(below) {
+            Some((to_ms, below)) => Some(changes.end_of_time(to_ms, below)?),
+            None => below,
+        };
         filter.page(changes, below, limit)
     });
     let page = page.await.map_err(|why| Problem::unread(&why))?;
@@ -135,6 +144,7 @@ impl Filter {
             key,
             search: call.param("search").map(str::to_lowercase),
             object,
+            with_key: None,
             inputs: None,
             tags: BTreeSet::new(),
             near_inputs: Vec::new(),
@@ -196,7 +206,8 @@ impl Filter {
             // A token's name has behind it what its holder calls himself.
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("))
                 || Caller::claimed_name(&change.origin.actor).is_some_and(|names| {
-                    names == wanted || names.splitn(2, ": ").any(|name| name == wanted)
+                    let mut parts = names.splitn(2, ": ").chain(names.split(": "));
+                    names == wanted || parts.any(|name| name == wanted)
                 })
         };
         let mentions = |wanted: &String| {
@@ -254,7 +265,9 @@ impl Filter {
                     self.selects_flag(before.as_deref())
                         != self.selects_flag(change.value.as_deref())
                 }
-                (Kind::Alert | Kind::Pause | Kind::Watermark, _) => self.kind.is_some(),
+                (Kind::Alert | Kind::Pause | Kind::Watermark | Kind::IssuerKeys, _) => {
+                    self.kind.is_some()
+                }
                 (Kind::Flag, Some(environment)) if self.inputs.is_none() => {
                     let (version, exists) = policy_then(environment)?;
                     exists || version == change.version
@@ -269,18 +282,20 @@ impl Filter {
         !selectors(application).is_disjoint(&self.tags)
     }
 
-    /// The next lines to look at, in whole versions. For one flag, it merges the histories of its inputs.
+    /// The next lines to look at, in whole versions. For a key or a flag, it merges the histories of their objects.
     fn chunk(&self, changes: &Changes, below: Option<Version>) -> io::Result<Vec<Line>> {
         // Only the whole history has the pending changes that were deleted since.
         let inputs = self
             .inputs
             .as_ref()
             .filter(|_| self.kind != Some(Kind::Pending));
-        let (None, Some(inputs)) = (&self.object, inputs) else {
-            return changes.lines(self.object.as_ref(), below, CHUNK);
+        let objects = match (&self.object, &self.with_key, inputs) {
+            (None, Some(objects), _) => Vec::from_iter(objects),
+            (None, None, Some(inputs)) => Vec::from_iter(inputs.iter().chain(&self.near_inputs)),
+            _ => return changes.lines(self.object.as_ref(), below, CHUNK),
         };
         let mut lines = Vec::new();
-        for object in inputs.iter().chain(&self.near_inputs) {
+        for object in objects {
             lines.extend(changes.lines(Some(object), below, CHUNK)?);
         }
         lines.sort_by_cached_key(|line| {

@@ -63,12 +63,15 @@ pub(crate) async fn backup(call: Call) -> Result<Answer, Problem> {
             Body::from(bytes)
         }
         Blocking::Threads => {
-            let core = core.clone();
+            let (core, app) = (core.clone(), call.app.clone());
             tokio::spawn(async move {
                 let out = Pieces(sender.clone());
-                if let Err(why) = core.raft.backup(view, out).await {
-                    tracing::warn!(%why, "backup interrupted");
-                    let _ = sender.send(Err(why)).await;
+                match core.raft.backup(view, out).await {
+                    Ok(_) => app.metrics().backup_sent(core.replica.clock.unix_ms()),
+                    Err(why) => {
+                        tracing::warn!(%why, "backup interrupted");
+                        let _ = sender.send(Err(why)).await;
+                    }
                 }
             });
             let pieces = stream::unfold(pieces, |mut pieces| async move {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use pennon_client::api::{self, Finding};
 use pennon_editing::findings::{self, Severity, clients};
@@ -61,44 +62,10 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         view,
         deadline,
     };
-    let (
-        environments,
-        restarts,
-        deployments,
-        policies,
-        events,
-        experiments,
-        releases,
-        recovery,
-        webhooks,
-    ) = tokio::join!(
-        join_all(
-            checks
-                .environments
-                .iter()
-                .map(|key| checks.environment(key))
-        ),
-        checks.run("restarts", checks.restarts()),
-        checks.run("deployments", checks.undone_deployments()),
-        checks.run("policies", checks.policies()),
-        checks.run("events", checks.events()),
-        checks.run("experiments", checks.experiments()),
-        checks.run("releases", async { checks.releases() }),
-        checks.run("recovery", async { checks.recovery() }),
-        checks.run("webhooks", checks.webhooks()),
-    );
-    let mut items = [
-        environments.concat(),
-        restarts,
-        deployments,
-        policies,
-        events,
-        experiments,
-        releases,
-        recovery,
-        webhooks,
-    ]
-    .concat();
+    let mut items = match call.param("check") {
+        Some(check) => checks.run(check, checks.restarts()).await,
+        None => checks.all().await,
+    };
     if !has_leader {
         let text = format!(
             "node {} cannot reach a leader, so its findings may be out of date",
@@ -126,6 +93,22 @@ struct Checks<'a> {
 }
 
 impl Checks<'_> {
+    async fn all(&self) -> Vec<Finding> {
+        let environments = self.environments.iter().map(|key| self.environment(key));
+        let others = [
+            self.run("restarts", self.restarts()).boxed(),
+            self.run("deployments", self.undone_deployments()).boxed(),
+            self.run("policies", self.policies()).boxed(),
+            self.run("events", self.events()).boxed(),
+            self.run("experiments", self.experiments()).boxed(),
+            self.run("releases", async { self.releases() }).boxed(),
+            self.run("recovery", async { self.recovery() }).boxed(),
+            self.run("webhooks", self.webhooks()).boxed(),
+        ];
+        let (environments, others) = tokio::join!(join_all(environments), join_all(others));
+        environments.into_iter().chain(others).flatten().collect()
+    }
+
     async fn run(&self, check: &str, findings: impl Future<Output = Checked>) -> Vec<Finding> {
         let result = tokio::time::timeout_at(self.deadline, findings).await;
         let result = result.unwrap_or_else(|_| Err("it took too long".into()));
@@ -240,7 +223,7 @@ impl Checks<'_> {
     async fn undone_deployments(&self) -> Checked {
         let mut latest = BTreeMap::new();
         for (id, object) in self.view.objects(Kind::Pending, None, None) {
-            // Few changes have the field, and parsing all would double the cost of the check of releases.
+            // Few changes have the field, and an old cluster has a thousand finished ones.
             if !object.value.contains(r#""once":"#) {
                 continue;
             }
@@ -275,7 +258,7 @@ impl Checks<'_> {
         Ok(found)
     }
 
-    /// Every open console asks often, so the result is kept until the next write.
+    /// Every open console asks often, so the results are kept.
     async fn policies(&self) -> Checked {
         let mut found = Vec::new();
         for scope in [None]
@@ -318,7 +301,9 @@ impl Checks<'_> {
     }
 
     fn releases(&self) -> Checked {
-        let mut all = self.visible::<PendingChange>(Kind::Pending)?;
+        let current = self.view.unfinished().chain(self.view.lapsed());
+        let visible = current.filter(|(key, _)| self.call.caller.may_see_pending(&self.view, key)); // I12
+        let mut all = Vec::from_iter(visible.map(|(key, change)| (&**key, &**change)));
         all.sort_by_key(|(_, change)| change.created());
         let mut found = findings::releases(
             &self.view,

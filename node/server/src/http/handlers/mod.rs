@@ -25,6 +25,7 @@ pub(crate) mod ingest;
 pub(crate) mod kill_switch;
 pub(super) mod live;
 mod losses;
+mod member_order;
 pub(super) mod objects;
 pub(super) mod ofrep_stream;
 pub(super) mod openfeature;

@@ -542,6 +542,16 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
             }
             PendingAction::Approve { id, is_override }
         }
+        Some("resume") if call.param("recovered") == Some("true") => {
+            if !caller.is_admin() {
+                return Err(Problem::forbidden(format!(
+                    "{}, and only an admin can resume a change with its approval after a recovery; \
+                     resume it on its own instead",
+                    access::described(caller)
+                ))); // I13
+            }
+            PendingAction::ResumeRecovered
+        }
         Some("cancel") if has_role(TokenRole::Approver, &change.environments) => {
             PendingAction::Cancel
         }

@@ -13,7 +13,9 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_events::exposures::recorder::EventSink;
-use pennon_fleet::protocol::relays::{Follow, Record, Report, UPDATE_FORMAT, Update, Wanted};
+use pennon_fleet::protocol::relays::{
+    Follow, ISSUER_KEYS, Record, Report, UPDATE_FORMAT, Update, Wanted,
+};
 use pennon_fleet::protocol::reviews::OFFERS;
 use pennon_fleet::protocol::sessions::{Changes, RelayRun};
 use pennon_fleet::streams::hub::heartbeat_of;
@@ -78,6 +80,7 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
             confirms,
             level: _,
             proposals,
+            issuer_keys,
         },
         core,
     ) = (request(&call)?, call.core()?);
@@ -156,6 +159,10 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
         let mut tail = Tail::default();
         if !offers.is_empty() {
             tail.set(&OFFERS, &offers);
+        }
+        let revision = view.issuer_keys_revision();
+        if issuer_keys.is_some_and(|known| known != revision) {
+            tail.set(&ISSUER_KEYS, &(revision, view.issuer_keys()));
         }
         let mut excerpt = view.excerpt(token.as_ref(), base);
         excerpt.pack(&view, have);

@@ -32,6 +32,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
+use crate::workloads;
 
 /// A node that was fresh this recently reaches a quorum.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);
@@ -74,8 +75,9 @@ pub(crate) async fn one(
     let expected = matching(call, &object)
         .await?
         .map_or(expected, Expected::At);
-    let asked = RequestedWrite::new(object.clone(), operation, expected);
-    let done = match submit_noting(call, vec![asked], None, false, Vec::new()).await? {
+    let mut asked = vec![RequestedWrite::new(object.clone(), operation, expected)];
+    super::member_order::keep(call, &mut asked).await?;
+    let done = match submit_noting(call, asked, None, false, Vec::new()).await? {
         Submitted::Done(done) => *done,
         Submitted::Deferred(answer) => return Ok(answer),
     };
@@ -478,7 +480,7 @@ pub(super) fn given_actor(call: &Call) -> Option<String> {
 
 /// Who writes, under which request id, and why.
 pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
-    let actor = name_of(&call.caller, given_actor(call).as_deref())?;
+    let actor = name_of(call)?;
     let reason = given_reason(call);
     if reason.is_none() && is_override(call) {
         return Err(Problem::parameter("reason", "is required for an override"));
@@ -509,25 +511,31 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
 }
 
 /// Who writes: by what right, where there is one to name, and what they call themselves.
-fn name_of(caller: &Caller, claimed: Option<&str>) -> Result<String, Problem> {
-    let named = caller.token().and_then(|token| token.name());
-    if let (Some(id), Some(named)) = (caller.name(), named) {
-        let claimed = claimed.filter(|_| !caller.token().is_some_and(Token::is_sign_in));
-        // The name that an admin gave stands first, so that a claim cannot replace it.
-        return Ok(claimed.map_or_else(
-            || format!("{id} ({named})"),
-            |claimed| format!("{id} ({named}: {claimed})"),
-        ));
-    }
-    match (caller.name(), claimed) {
-        (Some(name), Some(claimed)) => Ok(format!("{name} ({claimed})")),
-        (Some(name), None) => Ok(name),
-        (None, Some(claimed)) if Caller::is_taken(claimed) => {
+fn name_of(call: &Call) -> Result<String, Problem> {
+    let claimed = given_actor(call);
+    let Some(id) = call.caller.name() else {
+        if claimed.as_deref().is_some_and(Caller::is_taken) {
             let message = "is reserved for authenticated callers; choose another name";
-            Err(Problem::in_header("Pennon-Actor", message))
+            return Err(Problem::in_header("Pennon-Actor", message));
         }
-        (None, claimed) => Ok(claimed.unwrap_or(ANONYMOUS).to_owned()),
+        return Ok(claimed.unwrap_or_else(|| ANONYMOUS.to_owned()));
+    };
+    // What an admin or an issuer says stands first, so that a claim cannot replace it.
+    let mut names = Vec::new();
+    let mut has_fixed_name = false;
+    if let Some(token) = call.caller.token() {
+        names.extend(token.name().map(String::from));
+        let jwt = access::bearer(call)?.filter(|text| workloads::is_jwt(text));
+        names.extend(jwt.and_then(workloads::job));
+        has_fixed_name = token.is_sign_in() && !names.is_empty();
     }
+    if !has_fixed_name {
+        names.extend(claimed);
+    }
+    if names.is_empty() {
+        return Ok(id);
+    }
+    Ok(format!("{id} ({})", names.join(": ")))
 }
 
 /// The request id that was given, if any.

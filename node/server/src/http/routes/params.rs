@@ -194,10 +194,23 @@ pub(super) const AGENDA: &[Param] = &[
     INPUTS_OF_FLAG,
 ];
 
-pub(super) const FINDINGS: &[Param] = &[param(
-    "environment",
-    ParamKind::Text { max: 256 },
-    "Leave out the other environments.",
+pub(super) const FINDINGS: &[Param] = &[
+    param(
+        "environment",
+        ParamKind::Text { max: 256 },
+        "Leave out the other environments.",
+    ),
+    param(
+        "check",
+        ParamKind::Word(&["restarts"]),
+        "Make only this check.",
+    ),
+];
+
+pub(super) const RECOVERED: &[Param] = &[param(
+    "recovered",
+    ParamKind::Word(&["true"]),
+    "As an admin, resume a change that only a recovery has suspended, and keep its approval.",
 )];
 
 pub(super) const HISTORY_ERRORS: &[Slug] = &[

@@ -6,7 +6,7 @@ use pennon_raft_store::command::Kind;
 
 use super::params::{
     ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, FINDINGS, FUTURE, LIVE, NEW_TIME, ONCE, READ,
-    REVIEWED, WRITE,
+    RECOVERED, REVIEWED, WRITE,
 };
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
@@ -84,10 +84,13 @@ pub(super) fn routes() -> [Route; 18] {
             "Cancel or reject a change. A rollout is taken back.",
         ),
         action(ops::PausePending::SPEC, "Hold back further steps."),
-        action(
-            ops::ResumePending::SPEC,
-            "Resume a paused or suspended change.",
-        ),
+        Route {
+            query: &[ACTION, RECOVERED, DRY_RUN, &[REVIEWED]],
+            ..action(
+                ops::ResumePending::SPEC,
+                "Resume a paused or suspended change.",
+            )
+        },
         Route {
             query: &[ACTION, NEW_TIME, DRY_RUN, &[REVIEWED]],
             ..action(

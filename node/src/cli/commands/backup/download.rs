@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Seek, Write};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use pennon_cli::failure::Failure;
 use pennon_cli::output::replacement::Replacement;
@@ -31,28 +31,33 @@ pub(super) async fn take(context: &CliContext, target: &Path, force: bool) -> Re
             "{} exists; choose another file name or use --force",
             target.display()
         ))),
-        _ => save(context, target).await,
+        _ => save(context, target, &unfinished(target)?).await,
     }
 }
 
 /// `/dev/stdout` counts too, also when it leads to a regular file.
-fn is_standard_output(target: &Path) -> bool {
+pub(super) fn is_standard_output(target: &Path) -> bool {
     let identity = |path: &Path| fs::metadata(path).ok().map(|one| (one.dev(), one.ino()));
     let own = identity(Path::new("/dev/stdout"));
     target == Path::new("-") || own.is_some() && own == identity(target)
 }
 
-async fn save(context: &CliContext, target: &Path) -> Result<(), Failure> {
+/// Where a backup is written until it is verified.
+pub(super) fn unfinished(target: &Path) -> Result<PathBuf, Failure> {
     let (directory, name) = parts(target)?;
-    let aside = directory.join(format!("{name}.unfinished"));
+    Ok(directory.join(format!("{name}.unfinished")))
+}
+
+pub(super) async fn save(context: &CliContext, target: &Path, aside: &Path) -> Result<(), Failure> {
+    let (directory, _) = parts(target)?;
     let unwritable = |why| Failure::unwritable(target, &why);
     check_quorum(context).await?;
     // A backup has the secrets of webhooks, and subject keys.
-    let new = Replacement::private(target, &aside);
-    let new = new.map_err(|why| Failure::unwritable(&aside, &why))?;
-    fetch(context, new.file(), &aside).await?;
+    let new = Replacement::private(target, aside);
+    let new = new.map_err(|why| Failure::unwritable(aside, &why))?;
+    fetch(context, new.file(), aside).await?;
     new.file().sync_all().map_err(unwritable)?;
-    let backup = open(&aside)?;
+    let backup = open(aside)?;
     new.commit().map_err(unwritable)?;
     let synced = File::open(&directory).and_then(|directory| directory.sync_all());
     synced.map_err(unwritable)?;

@@ -48,6 +48,12 @@ else
     id pennon >/dev/null 2>&1 || useradd --system --user-group --shell /usr/sbin/nologin pennon
     install -m 644 pennon.service /etc/systemd/system/
     install -D -m 644 -t /etc/pennon ca.pem node.pem
+    # Only --renew puts this script into a folder that lacks the schedule.
+    if [ -e backup.env ]; then
+        install -m 644 backup.env /etc/pennon
+        install -m 644 pennon-backup.service pennon-backup.timer /etc/systemd/system/
+        systemctl enable --quiet --now pennon-backup.timer
+    fi
     # node.toml comes last, because it marks a finished installation.
     install -m 640 -g pennon -t /etc/pennon operator.token node.key node.toml
 fi
