@@ -1,4 +1,4 @@
-# Three nodes on one machine, with authentication and without TLS. See docs/operations/deployment.md.
+# Three nodes and an hourly backup on one machine, with authentication and without TLS. See docs/operations/deployment.md.
 name: pennon
 
 x-node: &node
@@ -56,8 +56,26 @@ services:
       PENNON_PEER_ADVERTISE: n3:7500
     ports: ["127.0.0.1:7402:7400"]
     volumes: ["n3:/var/lib/pennon"]
+  backup:
+    <<: *node
+    # A failed run is repeated after a minute. The trap and `wait` let the container stop at once.
+    entrypoint: [bash, -c]
+    command:
+      - |
+        trap exit TERM
+        while true; do
+          if pennon backup pennon.backup --keep 168 --timeout 10m; then sleep 1h & else sleep 1m & fi
+          wait
+        done
+    environment:
+      PENNON_URL: http://n1:7400,http://n2:7400,http://n3:7400
+      PENNON_TOKEN_FILE: /run/secrets/operator-token
+    healthcheck: {test: [CMD, "true"], interval: 5s}
+    depends_on: [n1, n2, n3]
+    volumes: ["backups:/var/lib/pennon"]
 
 volumes:
+  backups:
   n1:
   n2:
   n3:

@@ -52,10 +52,13 @@ class TestValues:
     def test_a_region_has_only_relays_and_no_operator_token(self):
         values = "relays.tokenSecret=relay,relays.upstream=https://flags.example.com"
         rendered = cli(f"helm template eu {SOURCE} --set {REQUIRED},{values}")
+        # The last two are the hook.
         assert re.findall(r"^kind: (\w+)", rendered, re.MULTILINE) == [
             "PodDisruptionBudget",
             "Service",
             "StatefulSet",
+            "Service",
+            "Job",
         ]
         assert "--url=https://flags.example.com" in rendered
         assert "sessionAffinity: ClientIP" in rendered
@@ -92,6 +95,27 @@ class TestValues:
         assert '{name: "NO_PROXY", value: "cluster.local,corp.example"}' in rendered
         assert "mountPath: /etc/pennon/outbound-ca," in rendered
         assert "--outbound-ca-file=/etc/pennon/outbound-ca/ca.crt" in rendered
+
+    def test_relays_get_the_proxy_and_the_private_ca(self):
+        values = (
+            "relays.replicas=2,relays.tokenSecret=r,proxySecret=p,outboundCaSecret=c"
+        )
+        line = f"helm template pennon {SOURCE} -s templates/relays.yaml"
+        rendered = cli(f"{line} --set {REQUIRED},{values}")
+        assert rendered.count('secretKeyRef: {name: "p", key: url}') == 2
+        assert '{name: "NO_PROXY", value: "cluster.local"}' in rendered
+        assert "mountPath: /etc/pennon/outbound-ca," in rendered
+        assert "--outbound-ca-file=/etc/pennon/outbound-ca/ca.crt" in rendered
+
+    def test_an_upgrade_checks_several_relays_unless_it_may_be_degraded(self):
+        line = f"helm template pennon {SOURCE} --set {REQUIRED},relays.tokenSecret=r"
+        for values, is_checked in {
+            "relays.replicas=2": True,
+            "relays.replicas=1": False,
+            "relays.replicas=0": False,
+            "relays.replicas=2,allowDegradedUpgrade=true": False,
+        }.items():
+            assert ("pennon-check-relays" in cli(f"{line},{values}")) == is_checked
 
     def test_bad_values_are_named(self, subtests):
         for values, error in {

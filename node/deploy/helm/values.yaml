@@ -23,11 +23,11 @@ workloadsConfigMap: ""
 workloadsFromThisCluster: false
 # A Secret with the key prometheus.toml and the files that it names, for the guards of rollouts.
 prometheusSecret: ""
-# A Secret with the key ca.crt: CAs that nodes trust, besides the system's, for sign-in, Prometheus, sinks and webhooks.
+# A Secret with the key ca.crt: CAs that nodes and relays trust, besides the system's, for issuers, Prometheus, sinks and webhooks.
 outboundCaSecret: ""
 # A Secret with the key url: the forward proxy, http://[user:password@]host:port. It sets HTTPS_PROXY and HTTP_PROXY.
 proxySecret: ""
-# Comma-separated domains, addresses and networks that nodes reach without that proxy, besides clusterDomain.
+# Comma-separated domains, addresses and networks that nodes and relays reach without that proxy, besides clusterDomain.
 noProxy: ""
 
 # 3, 5, 7 or 9.
@@ -45,7 +45,7 @@ relays:
 removeAfter: 10m
 # Time for which the hook waits for the cluster before it fails the release.
 hookDeadlineSeconds: 240
-# Upgrade although the cluster cannot lose a voter, for example to repair the pod with the highest number.
+# Upgrade although the cluster cannot lose a voter, or only one relay is ready, for example to repair the pod with the highest number.
 # Without a leader, it passes only if no voter's pod would go, and does not store the voter target.
 allowDegradedUpgrade: false
 
@@ -54,7 +54,7 @@ service:
   # ClusterIP (the default), NodePort or LoadBalancer.
   type: ""
   annotations: {}
-# More objects for the release, such as an Ingress or a ServiceMonitor. They are not treated as templates.
+# More objects for the release, such as an HTTPRoute or a ServiceMonitor. They are not treated as templates.
 extraObjects: []
 
 # The default removes a stale node from the Service while another one is fresh. While quorum is lost, all stay and serve
@@ -79,7 +79,7 @@ backup:
   keep: 168
 
 # More node settings, for example PENNON_MIN_FREE or PENNON_WEBHOOK_ALLOW. PENNON_SHUTDOWN_DELAY defaults to 5.
-# PENNON_MAX_FEATURE_LEVEL: "14" holds the feature level, so that helm rollback can return to release 0.6.0.
+# PENNON_MAX_FEATURE_LEVEL: "15" holds the feature level, so that helm rollback can return to release 0.7.0.
 env: {}
 # For nodes and backups.
 resources:

@@ -44,7 +44,7 @@ keeps_all_voters() {
         return
     fi
     first=${first%:*}
-    for ((ordinal = VOTERS; ordinal < 7; ordinal++)); do
+    for ((ordinal = VOTERS; ordinal < 9; ordinal++)); do
         ! getent ahosts "$STATEFULSET-$ordinal.${first#*.}" >/dev/null || return 1
     done
 }

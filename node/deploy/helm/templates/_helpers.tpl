@@ -105,8 +105,12 @@ volumeMounts:
 - {name: PENNON_CA_FILE, value: /etc/pennon/tls/ca.crt}
 {{- end }}
 
-{{- /* The volumes and mounts for workload identity, which nodes and relays share. Each ends a list. */}}
-{{- define "pennon.workloadVolumes" -}}
+{{- /* The volumes and mounts for workload identity and outbound requests, which nodes and relays share. Each ends a list. */}}
+{{- define "pennon.sharedVolumes" -}}
+{{- with .Values.outboundCaSecret }}
+- name: outbound-ca
+  secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: ca.crt, path: ca.crt}]}
+{{- end }}
 {{- with .Values.workloadsConfigMap }}
 - name: workloads
   configMap: {name: {{ quote . }}}
@@ -121,11 +125,37 @@ volumeMounts:
 {{- end }}
 {{- end }}
 
-{{- define "pennon.workloadMounts" -}}
+{{- define "pennon.sharedMounts" -}}
+{{- if .Values.outboundCaSecret }}
+- {name: outbound-ca, mountPath: /etc/pennon/outbound-ca, readOnly: true}
+{{- end }}
 {{- if .Values.workloadsConfigMap }}
 - {name: workloads, mountPath: /etc/pennon/workloads, readOnly: true}
 {{- end }}
 {{- if .Values.workloadsFromThisCluster }}
 - {name: kubernetes, mountPath: /etc/pennon/kubernetes, readOnly: true}
 {{- end }}
+{{- end }}
+
+{{/* The proxy and the value `env`, for nodes and relays. */}}
+{{- define "pennon.serverEnv" -}}
+{{- $values := .Values }}
+{{- $defaults := dict "PENNON_SHUTDOWN_DELAY" "5" }}
+{{- if $values.proxySecret }}
+{{- range list "HTTPS_PROXY" "HTTP_PROXY" }}
+- name: {{ . }}
+  valueFrom: {secretKeyRef: {name: {{ quote $values.proxySecret }}, key: url}}
+{{- end }}
+{{- end }}
+{{- if or $values.proxySecret $values.noProxy }}
+{{- $_ := set $defaults "NO_PROXY" (list $values.clusterDomain $values.noProxy | compact | join ",") }}
+{{- end }}
+{{- range $name, $value := merge (dict) $values.env $defaults }}
+- {name: {{ quote $name }}, value: {{ quote $value }}}
+{{- end }}
+{{- end }}
+
+{{- define "pennon.hookResources" -}}
+{{- $default := pick (.Values.resources | default dict) "limits" | merge (dict "requests" (dict "cpu" "50m" "memory" "64Mi")) }}
+{{- .Values.hookResources | default $default | toJson }}
 {{- end }}

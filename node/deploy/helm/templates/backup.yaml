@@ -25,11 +25,9 @@ spec:
               {{- include "pennon.container" . | nindent 14 }}
                 - {name: backups, mountPath: /backups}
               workingDir: /backups
-              command: [bash, -c, {{ .Files.Get "files/backup.sh" | toJson }}]
+              command: [pennon, backup, {{ printf "%s.backup" (include "pennon.name" .) | quote }}, --timeout=10m, --keep={{ int .Values.backup.keep }}]
               env:
                 {{- include "pennon.clientEnv" . | nindent 16 }}
-                - {name: PREFIX, value: {{ include "pennon.name" . | quote }}}
-                - {name: KEEP, value: {{ quote .Values.backup.keep }}}
               # Verification loads the whole configuration, as a node does.
               resources: {{ toJson .Values.resources }}
 {{- end }}

@@ -36,7 +36,7 @@ spec:
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "pennon.pod" . | nindent 6 }}
-        {{- with include "pennon.workloadVolumes" . }}{{ trim . | nindent 8 }}{{ end }}
+        {{- with include "pennon.sharedVolumes" . }}{{ trim . | nindent 8 }}{{ end }}
         {{- with .Values.sinksSecret }}
         - name: sinks
           secret: {secretName: {{ quote . }}, defaultMode: 288}
@@ -48,10 +48,6 @@ spec:
         {{- with .Values.oidcSecret }}
         - name: oidc
           secret: {secretName: {{ quote . }}, defaultMode: 288}
-        {{- end }}
-        {{- with .Values.outboundCaSecret }}
-        - name: outbound-ca
-          secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: ca.crt, path: ca.crt}]}
         {{- end }}
       affinity:
         {{- if .Values.affinity }}
@@ -73,7 +69,7 @@ spec:
         - name: pennon
           {{- include "pennon.container" . | nindent 10 }}
             - {name: data, mountPath: /var/lib/pennon}
-            {{- with include "pennon.workloadMounts" . }}{{ trim . | nindent 12 }}{{ end }}
+            {{- with include "pennon.sharedMounts" . }}{{ trim . | nindent 12 }}{{ end }}
             {{- if .Values.sinksSecret }}
             - {name: sinks, mountPath: /etc/pennon/sinks, readOnly: true}
             {{- end }}
@@ -82,9 +78,6 @@ spec:
             {{- end }}
             {{- if .Values.oidcSecret }}
             - {name: oidc, mountPath: /etc/pennon/oidc, readOnly: true}
-            {{- end }}
-            {{- if .Values.outboundCaSecret }}
-            - {name: outbound-ca, mountPath: /etc/pennon/outbound-ca, readOnly: true}
             {{- end }}
           command: [pennon, serve]
           args:
@@ -128,19 +121,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             # For the CLI in kubectl exec.
             {{- include "pennon.clientEnv" . | nindent 12 }}
-            {{- $defaults := dict "PENNON_SHUTDOWN_DELAY" "5" }}
-            {{- if .Values.proxySecret }}
-            {{- range list "HTTPS_PROXY" "HTTP_PROXY" }}
-            - name: {{ . }}
-              valueFrom: {secretKeyRef: {name: {{ quote $.Values.proxySecret }}, key: url}}
-            {{- end }}
-            {{- end }}
-            {{- if or .Values.proxySecret .Values.noProxy }}
-            {{- $_ := set $defaults "NO_PROXY" (list .Values.clusterDomain .Values.noProxy | compact | join ",") }}
-            {{- end }}
-            {{- range $name, $value := merge (dict) .Values.env $defaults }}
-            - {name: {{ quote $name }}, value: {{ quote $value }}}
-            {{- end }}
+            {{- include "pennon.serverEnv" . | trim | nindent 12 }}
           ports:
             - {name: api, containerPort: 7400}
             - {name: peer, containerPort: 7500}

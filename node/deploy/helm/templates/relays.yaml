@@ -47,14 +47,14 @@ spec:
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "pennon.pod" $pod | nindent 6 }}
-        {{- with include "pennon.workloadVolumes" . }}{{ trim . | nindent 8 }}{{ end }}
+        {{- with include "pennon.sharedVolumes" . }}{{ trim . | nindent 8 }}{{ end }}
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {{ toJson $labels }} }}
       containers:
         - name: pennon
           {{- include "pennon.container" . | nindent 10 }}
             - {name: data, mountPath: /var/lib/pennon}
-            {{- with include "pennon.workloadMounts" . }}{{ trim . | nindent 12 }}{{ end }}
+            {{- with include "pennon.sharedMounts" . }}{{ trim . | nindent 12 }}{{ end }}
           command: [pennon, relay]
           args:
             - {{ printf "--url=%s" ($relays.upstream | default (include "pennon.seeds" (list . "https://%s:7400"))) | quote }}
@@ -69,12 +69,13 @@ spec:
             {{- if .Values.workloadsConfigMap }}
             - --workloads-file=/etc/pennon/workloads/workloads.toml
             {{- end }}
+            {{- if .Values.outboundCaSecret }}
+            - --outbound-ca-file=/etc/pennon/outbound-ca/ca.crt
+            {{- end }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            {{- range $name, $value := merge (dict) .Values.env (dict "PENNON_SHUTDOWN_DELAY" "5") }}
-            - {name: {{ quote $name }}, value: {{ quote $value }}}
-            {{- end }}
+            {{- include "pennon.serverEnv" . | trim | nindent 12 }}
           ports:
             - {name: api, containerPort: 7400}
           readinessProbe:

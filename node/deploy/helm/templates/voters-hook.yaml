@@ -37,8 +37,7 @@ spec:
             - {name: VOTERS, value: {{ quote .Values.voters }}}
             - {name: REMOVE_AFTER, value: {{ quote .Values.removeAfter }}}
             - {name: DEADLINE_SECONDS, value: {{ int .Values.hookDeadlineSeconds | quote }}}
-          {{- $default := pick (.Values.resources | default dict) "limits" | merge (dict "requests" (dict "cpu" "50m" "memory" "64Mi")) }}
-          resources: {{ .Values.hookResources | default $default | toJson }}
+          resources: {{ include "pennon.hookResources" . }}
 {{- end }}
 {{- end }}
 {{- end }}
