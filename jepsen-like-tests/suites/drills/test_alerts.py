@@ -81,6 +81,7 @@ class TestAlerts:
     def every_query_has_data(self):
         # No rollout runs here, so it sends nothing.
         self.cluster.cli("webhook create w https://hooks.invalid/ --events rollout")
+        self.cluster.cli("backup flags.backup")
         documents = [ROOT / "docs/operations/monitoring.md", ROOT / "docs/runbook.md"]
         texts = [rule["expr"] for rule in RULES] + [d.read_text() for d in documents]
         # No relay runs here; test_relay.py checks its metric.

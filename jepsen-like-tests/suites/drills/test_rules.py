@@ -45,6 +45,9 @@ HEALTHY = {
     "pennon_webhook_failed_events{}": "0",
     "pennon_webhook_dropped_events{}": "0",
     "pennon_webhook_history_gaps{}": "0",
+    "pennon_has_data{}": "1",
+    'pennon_setting_info{setting="oidc-file",digest="aaaa"}': "1",
+    "pennon_last_backup_timestamp_seconds{}": "-3600",
 }
 CUT_OFF = {
     "pennon_has_leader{}": "0",
@@ -56,6 +59,8 @@ CUT_OFF = {
 EMPTY = dict.fromkeys(HEALTHY) | {
     "up{}": "1",
     "pennon_node_info{}": "1",
+    "pennon_has_data{}": "0",
+    'pennon_workload_problem{entry="1",problem="token"}': "1",
     'pennon_ready{for="stream"}': "0",
 }
 
@@ -113,6 +118,11 @@ CASES = [
     ("PennonClockSkew", [{}, {"pennon_clock_skew_seconds{}": "-31"}]),
     ("PennonCertificateExpiring", both("pennon_certificate_expiry_timestamp_seconds{}", str(29 * 86400))),
     ("PennonTokenExpiring", both("pennon_tokens_expiring{}", "1")),
+    ("PennonWorkloadProblem", [{}, {'pennon_workload_problem{entry="1",problem="keys"}': "1"}]),
+    ("PennonSettingsDiffer", [{}, {'pennon_setting_info{setting="oidc-file",digest="bbbb"}': "1", 'pennon_setting_info{setting="oidc-file",digest="aaaa"}': None}]),
+    ("PennonBackupsStopped", both("pennon_last_backup_timestamp_seconds{}", "-100000")),
+    (None, [{}, {"pennon_last_backup_timestamp_seconds{}": "-100000"}]),
+    (None, both("pennon_last_backup_timestamp_seconds{}", "0")),
     ("PennonRateLimited", [{}, {'pennon_http_requests_total{status="429"}': "0+1"}]),
     ("PennonSinkStalled", [{}, {"pennon_sink_stalled_seconds{}": "0+60"}]),
     ("PennonSinkGap", both("pennon_sink_gap{}", "1")),

@@ -1,5 +1,6 @@
 """Wiped nodes form no second cluster beside survivors, and the runbook's recovery works."""
 
+import re
 import time
 
 from drills.load import NAMES, SEEDS
@@ -41,6 +42,16 @@ def lose(cluster, load, wiped, survivors):
     load.stop()
     assert len(load.written) == written
     assert load.evaluations > evaluations
+
+    report = cluster.cli("doctor", codes=[7])
+    for name in wiped:
+        assert f"{name}: has no data" in report
+    assert "Allow traffic" not in report
+    advice = re.search(
+        r"pennon recover --survivor \S+ --data \S+ --name (\w+) --replace (\w+)",
+        " ".join(report.split()),
+    )
+    assert advice and advice[1] in survivors and advice[2] == old, report
 
     # docs/runbook.md, "Recover from a lost majority".
     voters = sorted(cluster.running)

@@ -106,3 +106,72 @@ def test_pods_survive_a_rotation_and_an_outage_of_the_issuer(
             assert f"{name}: the keys of workload 1 cannot be refreshed" in report
         for log in tmp_path.glob("*.log"):
             assert "eyJ" not in log.read_text()
+
+
+def test_new_members_relays_and_recoveries_serve_pods_while_the_issuer_is_down(
+    tmp_path,
+):
+    with contextlib.ExitStack() as stack:
+        api = ApiServer(stack, tmp_path / "kubernetes")
+        for account in ["pennon", "shop"]:
+            api.create_account(account)
+        project(tmp_path / "own", api.token("pennon"))
+        jwt = api.token("shop", "pennon")
+        entry = f"""
+            [[workload]]
+            issuer = "{ISSUER}"
+            jwks-url = "{api.url}/openid/v1/jwks"
+            ca-file = "{api.ca_file}"
+            bearer-file = "own"
+            audience = "pennon"
+            claims = {{ "kubernetes.io" = {{ namespace = "default" }} }}
+            token = "shopproduction"
+        """
+        (tmp_path / "workloads.toml").write_text(entry)
+        options = "--workloads-file workloads.toml"
+        cluster = Cluster(tmp_path, 1, options, admin="a" * 32, spares=["n2"])
+        stack.enter_context(cluster)
+        cluster.cli("token create --kind admin")
+        cluster.cli(
+            "token create --kind server -e production --id shopproduction --no-secret"
+        )
+        cluster.flag("pay")
+        relay_token = cluster.token("relay")
+        until(lambda: len(cluster.call("issuer-key-sets")["items"]), 1)
+        cluster.cli("backup flags.backup")
+        api.server.kill()
+
+        def exit_code(url):
+            line = (
+                f"eval pay -e production --subject u --timeout 3s --url {url} --token"
+            )
+            return cluster.run(line, jwt, codes=range(256)).returncode
+
+        cluster.start("n2", options="--learner")
+        until(lambda: exit_code(cluster.url["n2"]), 0)
+        near, address = relay(cluster, "near", relay_token, options)
+        stack.enter_context(near)
+        until(lambda: exit_code(f"http://{address}"), 0)
+
+        # Another Kubernetes cluster has the same issuer and URL, but its own CA.
+        cluster.cli("tls create --dir other 127.0.0.1")
+        (tmp_path / "other.toml").write_text(
+            entry.replace(str(api.ca_file), "other/ca.pem")
+        )
+        far, address = relay(cluster, "far", relay_token, "--workloads-file other.toml")
+        stack.enter_context(far)
+        assert exit_code(f"http://{address}") == 5
+
+        cluster.kill("n1", "n2")
+        cluster.wipe("n1")
+        recovered = cluster.run("recover --backup flags.backup --data n1 --name n1")
+        assert f"the stored keys of {ISSUER} are" in recovered.stderr
+        cluster.start("n1")
+        until(lambda: exit_code(cluster.url["n1"]), 0)
+
+        # The issuer returns without that key.
+        api.replace_key()
+        api.server.start()
+        api.wait()
+        project(tmp_path / "own", api.token("pennon"))
+        until(lambda: exit_code(cluster.url["n1"]), 6)

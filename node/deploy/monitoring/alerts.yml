@@ -243,6 +243,31 @@ groups:
           summary: "A token that clients use expires within 7 days"
           runbook: docs/runbook.md#pennontokenexpiring
 
+      - alert: PennonWorkloadProblem
+        expr: max by (job, instance, entry, problem) (pennon_workload_problem unless on (job, instance) pennon_has_data == 0) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Workload {{ $labels.entry }} on {{ $labels.instance }} has a problem: {{ $labels.problem }}"
+          runbook: docs/runbook.md#pennonworkloadproblem
+
+      - alert: PennonSettingsDiffer
+        expr: count by (job, setting) (count by (job, setting, digest) (pennon_setting_info)) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The members of {{ $labels.job }} differ in --{{ $labels.setting }}"
+          runbook: docs/runbook.md#pennonsettingsdiffer
+
+      # A node forgets its last backup when it restarts, so this looks back a week. The limit allows a daily schedule.
+      - alert: PennonBackupsStopped
+        expr: time() - (max by (job) (max_over_time(pennon_last_backup_timestamp_seconds[7d])) != 0) > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          runbook: docs/runbook.md#pennonbackupsstopped
+
       - alert: PennonRateLimited
         expr: sum by (job, operation) (rate(pennon_http_requests_total{status="429"}[5m])) > 0
         for: 10m
