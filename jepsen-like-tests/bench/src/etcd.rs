@@ -93,6 +93,8 @@ impl Etcd {
                 ("--initial-advertise-peer-urls", peer),
                 ("--initial-cluster", cluster.join(",")),
                 ("--initial-cluster-state", "new".to_owned()),
+                // As often as a node sends heartbeats.
+                ("--watch-progress-notify-interval", "2s".to_owned()),
                 ("--logger", "zap".to_owned()),
                 ("--log-level", "error".to_owned()),
             ];

@@ -49,7 +49,7 @@ pub struct MemberStatus {
     pub leader: u64,
 }
 
-/// A put; without a value also a range or a watch of one key.
+/// A put; without a value also a range of one key.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct Pair {
     #[prost(bytes = "vec", tag = "1")]
@@ -61,7 +61,15 @@ struct Pair {
 #[derive(Clone, PartialEq, Eq, Message)]
 struct WatchRequest {
     #[prost(message, required, tag = "1")]
-    create: Pair,
+    create: WatchCreation,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct WatchCreation {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
+    #[prost(bool, tag = "4")]
+    progress_notify: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -136,7 +144,11 @@ fn pair(key: &[u8], value: &[u8]) -> Pair {
 
 /// Asks to watch one key from now on.
 pub fn watch_request(key: &[u8]) -> Bytes {
-    let create = pair(key, b"");
+    // Without progress notifications, an idle watch could not tell a quiet cluster from a dead one, as a stream can.
+    let create = WatchCreation {
+        key: key.to_vec(),
+        progress_notify: true,
+    };
     framed(&WatchRequest { create })
 }
 
@@ -266,7 +278,7 @@ mod tests {
     fn requests_have_the_bytes_that_etcd_reads() {
         assert_eq!(
             &watch_request(b"k")[..],
-            &[0, 0, 0, 0, 5, 0x0a, 3, 0x0a, 1, b'k']
+            &[0, 0, 0, 0, 7, 0x0a, 5, 0x0a, 1, b'k', 0x20, 1]
         );
         let put = put_request(b"k", b"v");
         assert_eq!(&put[..], &[0, 0, 0, 0, 6, 0x0a, 1, b'k', 0x12, 1, b'v']);

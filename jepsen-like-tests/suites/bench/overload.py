@@ -29,8 +29,8 @@ def post(c: Cluster, path: str, body: bytes | None, number: int) -> str:
         connection.close()
 
 
-def write(c: Cluster, writer: int, end: float) -> list[str]:
-    """Every eighth writer changes 2,000 flags at a time, and the others one."""
+def write(c: Cluster, writer: int, end: float) -> list[tuple[str, float]]:
+    """Every eighth writer changes 2,000 flags at a time, and the others one. Returns each status with its time."""
     keys = [f"{writer}-{n}" for n in range(1 if writer % 8 else 2000)]
     bodies = [
         json.dumps(
@@ -38,9 +38,10 @@ def write(c: Cluster, writer: int, end: float) -> list[str]:
         ).encode()
         for text in ("a", "b")
     ]
-    outcomes: list[str] = []
+    outcomes: list[tuple[str, float]] = []
     while time.monotonic() < end:
-        outcomes.append(post(c, "changes", bodies[len(outcomes) % 2], writer))
+        status = post(c, "changes", bodies[len(outcomes) % 2], writer)
+        outcomes.append((status, time.monotonic()))
     return outcomes
 
 
@@ -59,7 +60,11 @@ def main(settings: argparse.Namespace) -> None:
             time.sleep(1)
         writes = [outcome for writer in writers for outcome in writer.result()]
         print(f"elections in {settings.seconds} s: {term(c) - before}")
-    print(f"writes by status: {dict(collections.Counter(writes))}")
+    statuses = collections.Counter(status for status, _ in writes)
+    print(f"writes by status: {dict(statuses)}")
+    start = end - settings.seconds
+    minutes = collections.Counter(int(at - start) // 60 for _, at in writes if at < end)
+    print(f"writes by minute: {[count for _, count in sorted(minutes.items())]}")
     print(f"kill switches by status: {dict(collections.Counter(switches))}")
     print(
         f"kill switches: median {statistics.median(times):.0f} ms, maximum {max(times):.0f} ms"
