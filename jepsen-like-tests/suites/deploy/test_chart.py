@@ -3,6 +3,7 @@
 import re
 
 from deploy.chart import REQUIRED, SOURCE, parent_chart
+from deploy.clients import deployment
 from deploy.lab import SUBSTRATES
 from rig.processes import run
 
@@ -41,6 +42,13 @@ class TestValues:
             "--workloads-file=/etc/pennon/workloads/workloads.toml",
         ]:
             assert rendered.count(text) == 3, text
+
+    def test_the_manuals_route_is_rendered(self, tmp_path):
+        values = tmp_path / "route.yaml"
+        values.write_text(deployment("kind: HTTPRoute"))
+        rendered = cli(f"helm template pennon {SOURCE} --set {REQUIRED} -f {values}")
+        kinds = re.findall(r"^kind: (\w+)", rendered, re.MULTILINE)
+        assert {"HTTPRoute", "BackendTLSPolicy"} <= set(kinds)
 
     def test_hooks_before_a_sync_start_without_their_secrets(self):
         rendered = cli(f"helm template pennon {SOURCE} --set {REQUIRED}")

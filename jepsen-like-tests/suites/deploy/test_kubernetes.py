@@ -209,12 +209,8 @@ class TestOnlyTheImage:
 
     def test_new_names_are_served_without_a_restart(self, lab, relays):
         before = containers(lab)
-        (lab.home / "outside.yaml").write_text(
-            deployment("LoadBalancer") + deployment("kind: Ingress")
-        )
-        lab.sh(
-            f"{UPGRADE} -f outside.yaml --set tlsNames[1]=10.0.0.2 && kubectl get ingress pennon"
-        )
+        (lab.home / "outside.yaml").write_text(deployment("LoadBalancer"))
+        lab.sh(f"{UPGRADE} -f outside.yaml --set tlsNames[1]=10.0.0.2")
         for address in lab.sh(
             "kubectl get pod pennon-{0,1,2,relay-0,relay-1} -o jsonpath={..podIP}"
         ).split():

@@ -10,8 +10,8 @@ use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
 use pennon_raft_store::plan::{DraftBatch, Planned, Request};
 use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::{
-    AlertRecord, AppliedFile, Erasure, ExperimentConfig, KillSwitch, PauseRecord, PendingChange,
-    Predecessor, StoredValue, Watermark,
+    AlertRecord, AppliedFile, Erasure, ExperimentConfig, IssuerKeys, KillSwitch, PauseRecord,
+    PendingChange, Predecessor, StoredValue, Watermark,
 };
 use serde::Serialize;
 
@@ -26,6 +26,7 @@ pub(crate) fn stored_value(bytes: &[u8], seen: &mut Seen) {
     round_trip::<Erasure>(&json, seen);
     round_trip::<Watermark>(&json, seen);
     round_trip::<ExperimentConfig>(&json, seen);
+    round_trip::<IssuerKeys>(&json, seen);
     round_trip::<KillSwitch>(&json, seen);
     round_trip::<PauseRecord>(&json, seen);
     round_trip::<Predecessor>(&json, seen);
@@ -45,6 +46,7 @@ pub(crate) fn stored_values() -> Vec<Vec<u8>> {
     let seeds = [
         r#"{"firings":[{"name":"errors","fingerprint":"a1","started_ms":5}],"forgotten_ms":1}"#,
         r#"{"requested_ms":5}"#,
+        r#"{"issuer":"https://issuer.example","keys":[{"kty":"RSA","kid":"a","n":"AQAB","e":"AQAB"}],"fetched_ms":5}"#,
         r#"{"complete_until":"2030-01-01T00:00:00Z"}"#,
         r#"{"flag":"f","control":"off","metrics":["m"],"auto_end":true,"stop_early":true,"target_effect":0.05}"#,
         r#"{"by":"ada","at_ms":5,"reason":"errors","version":7,"hold":true}"#,
