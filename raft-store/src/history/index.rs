@@ -21,8 +21,14 @@ struct Records {
 
 impl Records {
     fn find(&self, version: u64) -> Result<usize, usize> {
-        self.list
-            .binary_search_by_key(&version, |(version, _)| *version)
+        // Writes add at the back, and a refill at the front. A search would miss the CPU's caches at each step.
+        match (self.list.front(), self.list.back()) {
+            (Some(oldest), _) if version < oldest.0 => Err(0),
+            (_, Some(newest)) if version > newest.0 => Err(self.list.len()),
+            _ => self
+                .list
+                .binary_search_by_key(&version, |(version, _)| *version),
+        }
     }
 
     fn add(&mut self, version: u64, size: u64) {
@@ -33,11 +39,12 @@ impl Records {
         }
     }
 
-    /// `newer` continues the list.
-    fn expired(&self, newer: &[(u64, u64)], keep: &Keep) -> Vec<u64> {
-        let all = self.list.iter().chain(newer);
-        let count = (self.list.len() + newer.len()) as u64;
-        let bytes = self.bytes + newer.iter().map(|(_, size)| size).sum::<u64>();
+    /// `older` goes before the list, and `newer` continues it.
+    fn expired(&self, older: &[(u64, u64)], newer: &[(u64, u64)], keep: &Keep) -> Vec<u64> {
+        let all = older.iter().chain(&self.list).chain(newer);
+        let count = (older.len() + self.list.len() + newer.len()) as u64;
+        let added_bytes: u64 = older.iter().chain(newer).map(|(_, size)| size).sum();
+        let bytes = self.bytes + added_bytes;
         let excess = keep.excess(count, bytes, all.clone().map(|(_, size)| *size));
         all.take(excess).map(|(version, _)| *version).collect()
     }
@@ -88,17 +95,21 @@ impl Index {
     pub(super) fn expired(&self, object: &[u8], staged: &[(u64, u64)], keep: &Keep) -> Vec<u64> {
         let none = Records::default();
         let records = self.lines.get(object).unwrap_or(&none);
-        match (records.list.back(), staged.first()) {
-            // A refill comes in any order.
-            (Some(newest), Some(first)) if first.0 <= newest.0 => {
-                let mut merged = records.clone();
-                for (version, size) in staged {
-                    merged.add(*version, *size);
-                }
-                merged.expired(&[], keep)
-            }
-            _ => records.expired(staged, keep),
+        let (Some(first), Some(last)) = (staged.first(), staged.last()) else {
+            return records.expired(&[], &[], keep);
+        };
+        if records.find(first.0) == Err(records.list.len()) {
+            return records.expired(&[], staged, keep);
         }
+        if records.find(last.0) == Err(0) {
+            return records.expired(staged, &[], keep);
+        }
+        // A refill may come in any order.
+        let mut merged = records.clone();
+        for (version, size) in staged {
+            merged.add(*version, *size);
+        }
+        merged.expired(&[], &[], keep)
     }
 
     pub(super) fn add(&mut self, object: &[u8], version: u64, size: usize) {
@@ -137,6 +148,26 @@ impl Index {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_oldest_versions_expire_wherever_the_new_ones_go() {
+        let keep = Keep {
+            per_object_max: 2,
+            ..Keep::ALL
+        };
+        let mut index = Index::default();
+        index.add(b"a", 5, 1);
+        index.add(b"a", 7, 1);
+        for (staged, expired) in [
+            ([1, 2], [1, 2]),
+            ([4, 6], [4, 5]),
+            ([4, 8], [4, 5]),
+            ([8, 9], [5, 7]),
+        ] {
+            let staged = staged.map(|version| (version, 1));
+            assert_eq!(index.expired(b"a", &staged, &keep), expired, "{staged:?}");
+        }
+    }
 
     #[test]
     fn the_index_keeps_versions_in_order() {

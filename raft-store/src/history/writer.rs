@@ -22,8 +22,9 @@ use super::groups::Touched;
 use super::store::{Checked, Id, META_KEY, OWNER_KEY, Store, Totals, VERSIONS, frame, version_key};
 use super::{HistoryOptions, HistoryRecord, Keep, entry_bytes, record_bytes, spared};
 
-/// Records refilled at a time.
+/// Records removed at a time.
 const CHUNK_LEN_MAX: usize = 512;
+/// Bytes refilled at a time. Each batch is flushed, which wakes all of sled's threads.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// Written between two measurements of the directory.
 const MEASURE_BYTES: usize = 4 << 20;
@@ -453,9 +454,9 @@ impl Writer {
         let mut bytes = 0;
         for record in records {
             let record = record?;
-            bytes += record_bytes(&record);
+            bytes += record_bytes(&record) + RECORD_OVERHEAD;
             chunk.push(record);
-            if chunk.len() >= CHUNK_LEN_MAX || bytes >= CHUNK_BYTES_MAX {
+            if bytes >= CHUNK_BYTES_MAX {
                 guarded(|| self.write(0, false, std::mem::take(&mut chunk)))?;
                 bytes = 0;
             }

@@ -283,7 +283,12 @@ impl Filter {
     }
 
     /// The next lines to look at, in whole versions. For a key or a flag, it merges the histories of their objects.
-    fn chunk(&self, changes: &Changes, below: Option<Version>) -> io::Result<Vec<Line>> {
+    fn chunk(
+        &self,
+        changes: &Changes,
+        below: Option<Version>,
+        len: usize,
+    ) -> io::Result<Vec<Line>> {
         // Only the whole history has the pending changes that were deleted since.
         let inputs = self
             .inputs
@@ -292,16 +297,16 @@ impl Filter {
         let objects = match (&self.object, &self.with_key, inputs) {
             (None, Some(objects), _) => Vec::from_iter(objects),
             (None, None, Some(inputs)) => Vec::from_iter(inputs.iter().chain(&self.near_inputs)),
-            _ => return changes.lines(self.object.as_ref(), below, CHUNK),
+            _ => return changes.lines(self.object.as_ref(), below, len),
         };
         let mut lines = Vec::new();
         for object in objects {
-            lines.extend(changes.lines(Some(object), below, CHUNK)?);
+            lines.extend(changes.lines(Some(object), below, len)?);
         }
         lines.sort_by_cached_key(|line| {
             Reverse((line.change.version, line.change.object.history_key()))
         });
-        if let Some(last) = lines.get(CHUNK - 1).map(|line| line.change.version) {
+        if let Some(last) = lines.get(len - 1).map(|line| line.change.version) {
             lines.retain(|line| line.change.version >= last);
         }
         Ok(lines)
@@ -310,8 +315,11 @@ impl Filter {
     fn page(&self, changes: &Changes, below: Option<Version>, limit: usize) -> io::Result<Page> {
         let (mut items, mut scanned, mut values) = (Vec::new(), 0, self.values);
         let mut reached = below;
+        // Often the first lines are the answer, and one more shows that the page is full.
+        let mut chunk_len = CHUNK.min(limit + 1);
         loop {
-            let some = self.chunk(changes, reached)?;
+            let some = self.chunk(changes, reached, chunk_len)?;
+            chunk_len = CHUNK.min(2 * chunk_len);
             let ended = some.is_empty();
             for one in some {
                 let change = &one.change;
