@@ -115,6 +115,8 @@ api_types! {
         column?: String,
         /// With `add`: also removes the included keys that are not given.
         replace?: bool,
+        /// Allows `replace` to remove more than half of them.
+        force?: bool,
         /// Creates the segment in this project, or moves it there.
         project?: String,
     }

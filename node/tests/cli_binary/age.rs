@@ -89,10 +89,53 @@ fn a_file_replaces_the_members_and_keeps_the_other_exclusions() {
     assert_eq!(stored["value"]["excluded"], json!(["di"]));
 
     // The query that makes the file has failed.
-    fs::write(folder.path("ids.csv"), "id\n").unwrap();
-    let refused = run("segment add paying --replace --from-file ids.csv --yes");
+    for (text, cause) in [
+        ("id\n", "ids.csv"),
+        ("ERROR: no such table\n", "remove 2 of the 2"),
+    ] {
+        fs::write(folder.path("ids.csv"), text).unwrap();
+        let refused = run("segment add paying --replace --from-file ids.csv --yes");
+        assert_ne!(refused.code, Some(0), "{refused:?}");
+        assert!(refused.err.contains(cause), "{refused:?}");
+        assert_eq!(run("segment get paying -o json").json(), stored);
+    }
+    run("segment add paying --replace --force ed --yes").exits(0);
+    let stored = run("segment get paying -o json").json();
+    assert_eq!(stored["value"]["included"], json!(["ed"]));
+}
+
+#[test]
+fn the_replacement_of_a_long_list_can_be_undone() {
+    let (node, folder) = (Single::with_flag(), Folder::new());
+    let run = |line: &str| folder.run(&format!("{line} --url {}", node.url)).exits(0);
+    for round in 0..2 {
+        fs::write(folder.path("ids"), members(round).join("\n")).unwrap();
+        run("segment add paying -e prod --replace --from-file ids --yes");
+    }
+    let replaced = run("segment get paying -e prod -o json").json();
+    run(&format!("undo {} --yes", replaced["version"]));
+    let stored = run("segment get paying -e prod -o json").json();
+    assert_eq!(
+        sorted(&stored["value"]["included"]),
+        sorted(&json!(members(0)))
+    );
+}
+
+#[test]
+fn only_one_replacement_waits_at_a_time() {
+    let node = Single::with_flag();
+    node.run("segment add paying ada bo -e prod").exits(0);
+    let replace = |ids: &str| {
+        let line = format!("segment add paying {ids} -e prod --replace --at +1d --yes -o json");
+        node.run(&line)
+    };
+    let first = replace("ada cy").exits(0).json();
+    let first = first["pending"].as_str().unwrap();
+    let refused = replace("ada di");
     assert_ne!(refused.code, Some(0), "{refused:?}");
-    assert_eq!(run("segment get paying -o json").json(), stored);
+    assert!(format!("{refused:?}").contains(first), "{refused:?}");
+    node.run(&format!("pending cancel {first}")).exits(0);
+    replace("ada di").exits(0);
 }
 
 #[test]

@@ -20,6 +20,7 @@ pub mod partial_kill_switches;
 pub mod percentages;
 pub mod positions;
 mod promote;
+mod replacement;
 pub mod review;
 pub(crate) mod rule_shares;
 pub mod targeting;
@@ -56,6 +57,11 @@ pub enum EditError {
     AmbiguousColumn(String),
     #[error("limit exceeded: more than {0} ids")]
     TooManyIds(usize),
+    #[error(
+        "this would remove {removed} of the {total} included subjects; \
+         check that the list is complete, or force the replacement"
+    )]
+    RemovesMost { removed: usize, total: usize },
     #[error("{0}; choose whether to keep or overwrite segments")]
     SegmentDiffers(String),
     #[error("there is no rule {0:?}")]

@@ -28,7 +28,9 @@ use serde_json::{Value, json};
 pub use self::deferred::Deferral;
 pub use self::request::Extent;
 use super::typed::nothing_scheduled;
-use super::{EditError, Edited, draft, duplicate, ids, invalid, note, promote, variants};
+use super::{
+    EditError, Edited, draft, duplicate, ids, invalid, note, promote, replacement, variants,
+};
 use crate::caller::Caller;
 use crate::movers::LoadedSnapshots;
 use crate::placeholder::History;
@@ -287,6 +289,7 @@ impl Editor {
         let moves_to = edit.project.clone();
         let moves_to = moves_to.filter(|_| edit.project != self.view.project_of(&object));
         let replaces = edit.replace == Some(true);
+        let is_forced = edit.force == Some(true);
         let edit = ids::read_edit(edit, &mut notes)?;
         if replaces && edit.action != MemberAction::Add {
             return Err(invalid("only an addition can replace the members"));
@@ -318,8 +321,8 @@ impl Editor {
         let written = stored::value(&self.view, &object);
         let mut segment = Segment::from_json(&written).unwrap_or_default();
         if replaces {
-            let given = std::collections::HashSet::<&String>::from_iter(&edit.ids);
-            segment.included.retain(|key| given.contains(key));
+            replacement::check_none_is_pending(&self.view, &object)?;
+            replacement::remove_others(&mut segment, &edit.ids, is_forced)?;
         }
         segment.edit_members(&edit);
         self.check_members("included", segment.included.len())?;

@@ -26,6 +26,9 @@ pub enum SegmentVerb {
         /// Also remove the included subjects that are not given
         #[arg(long)]
         replace: bool,
+        /// Allow --replace to remove more than half of them
+        #[arg(long, requires = "replace")]
+        force: bool,
     },
     /// Remove subjects from a segment's included and excluded lists
     Remove(Members),
@@ -66,6 +69,7 @@ pub struct Members {
 impl SegmentVerb {
     pub(crate) async fn run(self, context: &CliContext) -> Result<(), Failure> {
         let replaces = matches!(self, Self::Add { replace: true, .. });
+        let is_forced = matches!(self, Self::Add { force: true, .. });
         let (action, args) = match self {
             Self::Add { members, .. } => ("add", members),
             Self::Remove(members) => ("remove", members),
@@ -76,6 +80,9 @@ impl SegmentVerb {
         let mut ids = args.ids;
         if let Some(file) = &args.from_file {
             ids.extend(read_ids(file, args.column.as_deref(), action, &mut notes)?);
+            if ids.is_empty() {
+                return Err(Failure::usage(format!("{} has no ids", file.display())));
+            }
         }
         let members = Some(build!(MembersEdit {
             environment: args.named.scope.env,
@@ -83,6 +90,7 @@ impl SegmentVerb {
             action: action.into(),
             ids: Some(ids),
             replace: replaces.then_some(true),
+            force: is_forced.then_some(true),
             project: args.project
         }));
         let request = build!(PreviewRequest { members });

@@ -51,7 +51,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         let message = "is not supported for change sets; set expected_version on each item";
         return Err(Problem::in_header("If-Match", message));
     }
-    let ChangeSet { mut writes, bases } = read_writable(&call).await?;
+    let ChangeSet { writes, bases } = read_writable(&call).await?;
     let asked = writes
         .iter()
         .filter(|write| write.object.kind() != Kind::AppliedFile)
@@ -60,10 +60,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let submitted = match call.param("restore") {
         _ if !bases.is_empty() => return pending::defer_edits(&call, writes, bases).await,
         Some("true") => restore_part(&call, writes).await?,
-        _ => {
-            super::member_order::keep(&call, &mut writes).await?;
-            write::submit(&call, writes, None, true).await?
-        }
+        _ => write::submit(&call, writes, None, true).await?,
     };
     Ok(respond(&asked, submitted))
 }

@@ -8,23 +8,24 @@ use std::sync::Arc;
 use foldhash::{HashMap, HashMapExt};
 use pennon_evaluator::Patch;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::plan::{Operation, Request};
 use pennon_raft_store::raw_fields;
 use serde_json::value::RawValue;
 
-use super::write;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
 
 /// Reorders the lists in the puts of large segments.
-pub(super) async fn keep(call: &Call, writes: &mut [RequestedWrite]) -> Result<(), Problem> {
+pub(super) async fn keep(call: &Call, request: &mut Request) -> Result<(), Problem> {
+    let writes = &mut request.writes;
     if !writes.iter().any(|one| one.object.kind() == Kind::Segment) {
         return Ok(());
     }
     let has_records = writes
         .iter()
         .any(|one| one.object.kind() == Kind::AppliedFile);
-    if has_records || write::origin(call)?.is_from_files() {
+    let is_restore = request.onto.is_some();
+    if has_records || is_restore || request.origin.is_from_files() {
         return Ok(());
     }
     let core = call.core()?;

@@ -75,9 +75,8 @@ pub(crate) async fn one(
     let expected = matching(call, &object)
         .await?
         .map_or(expected, Expected::At);
-    let mut asked = vec![RequestedWrite::new(object.clone(), operation, expected)];
-    super::member_order::keep(call, &mut asked).await?;
-    let done = match submit_noting(call, asked, None, false, Vec::new()).await? {
+    let asked = RequestedWrite::new(object.clone(), operation, expected);
+    let done = match submit_noting(call, vec![asked], None, false, Vec::new()).await? {
         Submitted::Done(done) => *done,
         Submitted::Deferred(answer) => return Ok(answer),
     };
@@ -362,6 +361,8 @@ pub(super) async fn decide(
     }
     let core = call.core()?;
     let reviewed = confirmation::check(call, &request).await?;
+    // Only now, because a review's fingerprint has the lists as they were given.
+    super::member_order::keep(call, &mut request).await?;
     let losses = losses::check(call, &core.view(), &request).await?;
     request.writes.extend(reviewed.iter().cloned());
     let relied = call.caller.relies_on(); // I12
