@@ -18,6 +18,8 @@ RUN apt-get update \
     && install -d -o 10001 -g 10001 -m 700 /var/lib/pennon
 USER 10001:10001
 WORKDIR /var/lib/pennon
+# The root is read-only in Compose and the chart, and `backup -` verifies a temporary copy.
+ENV TMPDIR=/var/lib/pennon
 EXPOSE 7400 7500
 ENTRYPOINT ["pennon"]
 

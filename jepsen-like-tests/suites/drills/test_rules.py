@@ -172,6 +172,29 @@ def test_each_fault_fires_only_its_alert(tmp_path):
     run("promtool", "test", "rules", tmp_path / "tests.json")
 
 
+def test_stopped_backups_alert_until_the_next_one(tmp_path):
+    name = "PennonBackupsStopped"
+    rules = {"groups": [{"name": "backups", "rules": [ALERTS[name]]}]}
+    (tmp_path / "rules.json").write_text(json.dumps(rules))
+    # A backup, a restart, and the next backup after ten days.
+    series = {
+        "series": 'pennon_last_backup_timestamp_seconds{job="pennon"}',
+        "values": f"1x10 0x3600 {10 * 86400}x100",
+    }
+    checks = [
+        {
+            "expr": 'count(ALERTS{alertstate="firing"}) or vector(0)',
+            "eval_time": time,
+            "exp_samples": [{"labels": "{}", "value": count}],
+        }
+        for time, count in [("25h", 0), ("30h", 1), ("9d", 1), ("10d2h", 0)]
+    ]
+    test = {"interval": "4m", "input_series": [series], "promql_expr_test": checks}
+    suite = {"rule_files": ["rules.json"], "evaluation_interval": "4m", "tests": [test]}
+    (tmp_path / "tests.json").write_text(json.dumps(suite))
+    run("promtool", "test", "rules", tmp_path / "tests.json")
+
+
 def test_each_alert_has_a_runbook_entry_and_a_panel(subtests):
     runbook = (ROOT / "docs/runbook.md").read_text()
     heading = r"^### (Pennon\w+)\n\n(\w+) after (\w+)\. Panel: \*\*(.+?)\*\*\."

@@ -53,6 +53,10 @@ def lose(cluster, load, wiped, survivors):
     )
     assert advice and advice[1] in survivors and advice[2] == old, report
 
+    report = cluster.cli("doctor", node=wiped[0], codes=[7])
+    assert "Run doctor with the URLs of all nodes" in report
+    assert "env create" not in report
+
     # docs/runbook.md, "Recover from a lost majority".
     voters = sorted(cluster.running)
     cluster.stop(*wiped)

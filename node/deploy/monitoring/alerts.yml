@@ -261,11 +261,15 @@ groups:
 
       # A node forgets its last backup when it restarts, so this looks back a week. The limit allows a daily schedule.
       - alert: PennonBackupsStopped
-        expr: time() - (max by (job) (max_over_time(pennon_last_backup_timestamp_seconds[7d])) != 0) > 26 * 3600
+        # A restart resets the metric. The second part keeps the alert until the next backup, however long ago that was.
+        expr: |
+          time() - (max by (job) (max_over_time(pennon_last_backup_timestamp_seconds[7d])) != 0) > 26 * 3600
+          or max by (job) (ALERTS{alertname="PennonBackupsStopped", alertstate="firing"})
+            unless max by (job) (pennon_last_backup_timestamp_seconds != 0)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          summary: "The last backup of {{ $labels.job }} is over 26 hours old"
           runbook: docs/runbook.md#pennonbackupsstopped
 
       - alert: PennonRateLimited

@@ -248,6 +248,14 @@ pub struct Census {
 }
 
 impl Census {
+    /// The missing members in words. A node without data knows no names.
+    pub fn missing_names(&self) -> String {
+        if self.missing.is_empty() {
+            return "the other nodes".into();
+        }
+        self.missing.join(", ")
+    }
+
     pub(super) fn of(rows: Rows, situation: &Situation<'_>) -> Self {
         let Rows {
             sessions,

@@ -58,7 +58,7 @@ async fn judge_now(
     if census.is_incomplete {
         return Some(CanaryVerdict::Unsure(format!(
             "the clients of {} are unknown",
-            census.missing.join(", ")
+            census.missing_names()
         )));
     }
     let stored = canary.services.iter().chain(canary.tested.iter().flatten());

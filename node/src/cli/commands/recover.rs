@@ -240,18 +240,21 @@ impl RecoverCommand {
         let mut steps = vec![first_step.as_str()];
         if self.replace.is_some() {
             steps.push(
-                "Start each other node once on its old data. It stops by itself, and pennon doctor \
+                "If another node has its old data, start it once. It stops by itself, and pennon doctor \
                  names the kill switches that only it had.",
             );
         }
         steps.push(
-            "Start the others with empty directories. Without autopilot, give them --learner \
+            "Start the others with new, empty directories. Without autopilot, give them --learner \
              and run pennon cluster add NAME.",
         );
+        if self.backup.is_some() {
+            steps.push("Revoke the tokens that were revoked since the backup.");
+        }
         let mut open = recovered.open_changes.iter();
         if open.any(|(_, change)| change.awaits_recovery()) {
             steps.push(
-                "Cancel the suspended changes that were cancelled since the backup. \
+                "Cancel the suspended changes that were cancelled or suspended since the backup. \
                  Then, as an admin: pennon pending resume --recovered",
             );
         }

@@ -5,10 +5,16 @@
 use super::finding::{Finding, State};
 use super::judge::unseen;
 use super::seen::{Access, EnvironmentSeen, Refusal, Seen};
+use super::setup;
 use crate::output::terminal::counted;
 
 pub(super) fn environments(seen: &Seen) -> Vec<Finding> {
     const CHECK: &str = "environments";
+    if seen.base_node().is_some_and(setup::has_no_data) {
+        let text = "not checked, because the node that was asked has no data";
+        let todo = "Run doctor with the URLs of all nodes.";
+        return vec![Finding::new(State::Unknown, CHECK, text).todo(todo)];
+    }
     let all = match &seen.environments {
         Ok(all) => all,
         Err(refusal) => {

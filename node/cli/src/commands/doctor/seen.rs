@@ -153,10 +153,13 @@ pub(super) struct Clock {
 impl Seen {
     /// Whether only relays respond, which know nothing of the cluster's members or objects.
     pub(super) fn is_at_relay(&self) -> bool {
-        let node = self
-            .base
-            .and_then(|at| self.given[at].place.node.as_ref().ok());
+        let node = self.base_node();
         node.is_some_and(|node| node.numbers.relay_name().is_some())
+    }
+
+    /// The node that was asked about everything.
+    pub(super) fn base_node(&self) -> Option<&Node> {
+        self.given[self.base?].place.node.as_ref().ok()
     }
 }
 

@@ -179,7 +179,7 @@ impl Checks<'_> {
     async fn restarts(&self) -> Checked {
         let census = self.core.roster.read().await;
         if census.is_incomplete {
-            return Err(format!("the clients of {} are unknown", census.missing.join(", ")).into());
+            return Err(format!("the clients of {} are unknown", census.missing_names()).into());
         }
         let mut found = Vec::new();
         for key in &self.environments {
