@@ -11,13 +11,16 @@ mod help;
 mod logging;
 #[cfg(test)]
 mod reference;
+mod short_help;
 
+use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use pennon_cli::commands::{
@@ -61,6 +64,8 @@ Examples:
   pennon doctor                                  diagnose problems
   pennon backup flags.backup                     save a backup
   pennon export -f flags                         export files for version control
+
+Options that many commands share: pennon help gates, receipts or connections.
 
 Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 version conflict, 5 no leader or unreachable,
 6 denied, 7 check failed, 8 too stale, 9 outcome unknown, 124 timeout."
@@ -199,6 +204,33 @@ fn warn_of_client_options_of_dev(matches: &ArgMatches, cli: &Cli) {
     }
 }
 
+/// Ends a process whose arguments run no command. If its output cannot be printed, nobody is left to tell.
+fn print_help_or_error(error: &clap::Error) -> ExitCode {
+    let words = std::env::args_os().skip(1);
+    let words = Vec::from_iter(words.map(|word| word.to_string_lossy().into_owned()));
+    let has = |wanted: &str| words.iter().any(|word| word == wanted);
+    if let [help, name] = &words[..]
+        && help == "help"
+        && let Some(topic) = short_help::topic(command(), name)
+    {
+        let _ = write!(std::io::stdout(), "{topic}");
+        return ExitCode::SUCCESS;
+    }
+    let _ = match error.kind() {
+        ErrorKind::DisplayHelp if has("-h") => {
+            write!(std::io::stdout(), "{}", short_help::of(command(), &words))
+        }
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            write!(std::io::stderr(), "{}", short_help::of(command(), &words))
+        }
+        _ => error.print(),
+    };
+    if error.use_stderr() && has("--supervised") {
+        return ExitCode::from(Exit::Permanent as u8);
+    }
+    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(Exit::Usage as u8))
+}
+
 /// Runs the command that the process was started with.
 pub fn main() -> ExitCode {
     // Adding the examples takes longer than parsing, and only the help needs them.
@@ -208,14 +240,7 @@ pub fn main() -> ExitCode {
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => {
-            // Nobody is left to tell when this cannot be printed.
-            let _ = error.print();
-            if error.use_stderr() && std::env::args_os().any(|word| word == "--supervised") {
-                return ExitCode::from(Exit::Permanent as u8);
-            }
-            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(Exit::Usage as u8));
-        }
+        Err(error) => return print_help_or_error(&error),
     };
     let terminal = cli.connection.terminal();
     warn_of_client_options_of_dev(&matches, &cli);

@@ -110,6 +110,59 @@ fn the_help_lists_each_command_once_with_everyday_work_first() {
     }
 }
 
+#[test]
+fn the_short_help_of_daily_commands_fits_on_a_screen() {
+    for (name, expected) in [
+        ("", "Other commands: app "),
+        ("flag", "  disable "),
+        ("flag list", "--tag"),
+        ("flag enable", "--once"),
+        ("flag disable", "--when"),
+        ("flag rollout", "--rule"),
+        ("rule add", "--serve"),
+        ("segment add", "--from-file"),
+        ("pending move", "--at <TIME>"),
+        ("explain", "--subject"),
+        ("undo", "--since"),
+        ("sync", "--prune"),
+    ] {
+        let words = Vec::from_iter(name.split_whitespace().chain(["-h"]));
+        let help = run(&words, &[]).exits(0).prints(expected).out;
+        assert!(help.lines().count() <= 30, "{help}");
+        assert!(!help.contains("--token-file"), "{help}");
+    }
+}
+
+#[test]
+fn every_command_has_a_short_help() {
+    for (name, _) in reference() {
+        let words = Vec::from_iter(name.split(' ').chain(["-h"]));
+        run(&words, &[])
+            .exits(0)
+            .prints(&format!("More: pennon {name} --help"));
+    }
+}
+
+#[test]
+fn the_short_help_has_the_whole_of_a_long_example() {
+    run(&["policy", "put", "-h"], &[])
+        .exits(0)
+        .prints("    ]}}\n  }'\n\nMore:");
+}
+
+#[test]
+fn the_topics_have_the_shared_options() {
+    for (topic, own, other) in [
+        ("gates", "--min-reads <N>", "--url"),
+        ("receipts", "--ack <WHAT>", "--max-moved"),
+        ("connections", "--ca-file <FILE>", "--ack"),
+    ] {
+        let help = run(&["help", topic], &[]).exits(0).prints(own).out;
+        assert!(!help.contains(other), "{help}");
+    }
+    run(&["help", "nothing"], &[]).exits(2);
+}
+
 /// The commands that change nothing in a cluster's configuration, events, queues or members.
 const NOT_WRITING: &[&str] = &[
     // These verbs only read, on any object.

@@ -125,7 +125,7 @@ pub enum PendingVerb {
     Move {
         #[command(flatten)]
         action: ActionArgs<IdArgs>,
-        /// The new time: relative to now, such as +7d, or with its time zone, as YYYY-MM-DDThh:mm+hh:mm
+        /// The new time: relative to now (+7d), local (14:00, 'tomorrow 9:00') or YYYY-MM-DDThh:mm+hh:mm
         #[arg(long, value_name = "TIME", value_parser = future_time)]
         at: String,
     },

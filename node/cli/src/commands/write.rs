@@ -47,7 +47,7 @@ pub struct WriteArgs {
     )]
     ack: Ack,
 
-    /// Apply the change at this time: relative, such as +7d, or with its time zone, as YYYY-MM-DDThh:mm+hh:mm
+    /// Apply the change at this time: relative (+7d), local (14:00, 'tomorrow 9:00') or YYYY-MM-DDThh:mm+hh:mm
     #[arg(long, value_name = "TIME", value_parser = future_time, conflicts_with = "ack")]
     pub(super) at: Option<String>,
 
