@@ -280,7 +280,8 @@ impl Metrics {
             page.setup(sample.has_data, sample.setting_digests);
             page.0.register(
                 "pennon_last_backup_timestamp_seconds",
-                "When this node last sent a whole backup, in Unix seconds; 0 if it has sent none since its start",
+                "When this node last sent a whole backup, in Unix seconds; \
+                 0 if it has sent none since its start",
                 self.last_backup_seconds.clone(),
             );
         }

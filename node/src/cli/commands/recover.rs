@@ -240,8 +240,8 @@ impl RecoverCommand {
         let mut steps = vec![first_step.as_str()];
         if self.replace.is_some() {
             steps.push(
-                "If another node has its old data, start it once. It stops by itself, and pennon doctor \
-                 names the kill switches that only it had.",
+                "If another node has its old data, start it once. It stops by itself, \
+                 and pennon doctor names the kill switches that only it had.",
             );
         }
         steps.push(

@@ -28,8 +28,8 @@ pub(super) fn emptied(member: &Member, cluster: &Cluster) -> Finding {
         return finding.todo("If its old directory still exists, start it on that.");
     }
     finding.todo(format!(
-        "With autopilot, it rejoins by itself. Otherwise start it with --learner and another --name, \
-         then: pennon cluster replace {} NEW",
+        "With autopilot, it rejoins by itself. Otherwise start it with --learner \
+         and another --name, then: pennon cluster replace {} NEW",
         member.name
     ))
 }
