@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use pennon_evaluator::document::Segment;
+use pennon_evaluator::document::{Document, Segment};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::PendingOp;
+use pennon_raft_store::values::{PendingOp, PendingWrite};
 
 use super::{EditError, invalid};
 
@@ -29,11 +29,9 @@ pub(super) fn remove_others(
 /// A pending put applies its difference. Two differences from the same list would together give neither of the new lists.
 pub(super) fn check_none_is_pending(view: &Machine, segment: &ObjectId) -> Result<(), EditError> {
     for (id, change) in view.pending_on(segment) {
-        let replaces = change.writes.iter().any(|write| {
-            write.op == PendingOp::Put
-                && write.object().as_ref() == Some(segment)
-                && write.value["included"] != write.before["included"]
-        });
+        let mut writes = change.writes.iter();
+        let replaces =
+            writes.any(|write| write.object().as_ref() == Some(segment) && puts_members(write));
         if replaces {
             return Err(invalid(format!(
                 "the pending change {id} also replaces members of the {segment}; \
@@ -42,4 +40,10 @@ pub(super) fn check_none_is_pending(view: &Machine, segment: &ObjectId) -> Resul
         }
     }
     Ok(())
+}
+
+fn puts_members(write: &PendingWrite) -> bool {
+    // A put that creates the segment has no earlier value.
+    let included = |value| Segment::from_json(value).unwrap_or_default().included;
+    write.op == PendingOp::Put && included(&write.value) != included(&write.before)
 }
