@@ -32,8 +32,8 @@ const PEER: u16 = 7500;
 
 /// Until a process that ended is started again, in milliseconds.
 const SUPERVISOR_MS: u64 = 1_000;
-/// What a node complains of whose disk failed when it stored exposures.
-const EXPOSURES_FAILED: &str = "storing failed";
+/// What a node complains of whose disk failed when it stored exposures, or when it opened their store.
+const EXPOSURES_FAILED: [&str; 2] = ["storing failed", "exposures: Input/output error"];
 
 /// What one life of a node tells the outside.
 #[derive(Clone, Default)]
@@ -489,7 +489,7 @@ impl Cluster {
                 )); // I9
             }
             let complaint = core.complaint();
-            let is_failed = |why: &String| why.contains(EXPOSURES_FAILED);
+            let is_failed = |why: &String| EXPOSURES_FAILED.iter().any(|text| why.contains(text));
             if self.members[at].excused && complaint.as_ref().is_some_and(is_failed) {
                 // Its log says that it has to be started again, so whoever runs it does that.
                 self.universe.count("nodes without exposures", 1);
