@@ -84,14 +84,15 @@ fn the_runbook_leads_from_a_failed_disable_to_a_client_that_serves_off() {
     nodes[..2]
         .iter_mut()
         .for_each(|node| node.signal(Signal::STOP));
-    let failed = pennon(
-        &format!("{} --timeout 6s", &disable["pennon ".len()..]),
-        &survivor,
-    );
+    let disable = format!("{} --timeout 6s", &disable["pennon ".len()..]);
+    let refusal = format!("this node, n3 of cluster {cluster}, reaches no quorum");
+    // On a busy machine, the command's time can end before the node's refusal arrives.
+    let failed = eventually("the node's refusal", || {
+        let failed = pennon(&disable, &survivor);
+        assert_ne!(failed.code, Some(0), "{failed:?}");
+        failed.err.contains(&refusal).then_some(failed)
+    });
     failed
-        .complains(&format!(
-            "this node, n3 of cluster {cluster}, reaches no quorum"
-        ))
         .complains("Try the other nodes")
         .complains("docs/runbook.md#pennonquorumlost");
     nodes[2].signal(Signal::TERM);

@@ -64,13 +64,22 @@ impl Selection<'_> {
             Kind::Policy | Kind::Overlay | Kind::PartialKillSwitch => object.sibling(Kind::Flag),
             _ => return Ok(false),
         };
-        let projects = self.projects_of(&owner)?;
-        if projects.iter().any(|name| self.is_wanted(Some(name))) {
+        if self.was_wanted(&owner)? {
             return Ok(true);
         }
-        let environments = self.view.served_by(object).into_iter();
-        let mut dependents = environments.flat_map(|key| self.view.dependents_of(&key, object));
-        Ok(dependents.any(|(policy, _)| self.is_wanted(self.view.project_of(&policy).as_deref())))
+        for environment in self.view.served_by(object) {
+            for (policy, _) in self.view.dependents_of(&environment, object) {
+                if self.was_wanted(&policy.sibling(Kind::Flag))? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn was_wanted(&self, owner: &ObjectId) -> io::Result<bool> {
+        let projects = self.projects_of(owner)?;
+        Ok(projects.iter().any(|name| self.is_wanted(Some(name))))
     }
 
     /// The projects of a flag or segment just before and just after the change.
