@@ -146,11 +146,15 @@ async fn tracked_outcomes_reach_the_results_of_every_node() {
     assert_eq!((told.sent, told.rejected, told.dropped), (1_400, 1, 0));
     cluster.restart(0).await.unwrap();
     for address in cluster.addresses() {
-        let results = Call::get("/v1/environments/e/experiments/similar/results")
-            .to(&address, DEADLINE)
-            .await
-            .unwrap()
-            .json();
+        let results = until("results", DEADLINE, async || {
+            let call = Call::get("/v1/environments/e/experiments/similar/results");
+            let response = call.to(&address, DEADLINE).await.unwrap();
+            if !response.status.is_success() {
+                return Err(response.shown());
+            }
+            Ok(response.json())
+        });
+        let results = results.await.unwrap();
         assert_eq!(
             [0, 1].map(|at| results["variants"][at]["metrics"][0]["sum"].clone()),
             expected,
