@@ -455,8 +455,11 @@ impl<'a> Page<'a> {
         self.read_value(flag, subject, self.default, convert)
     }
 
+    /// As [`Page::value_as`], with the caller's default of a boolean read. The copy that [`Page::with_default`] makes
+    /// would cost a tenth of the read.
+    #[doc(hidden)]
     #[inline(always)]
-    fn read_value<T>(
+    pub fn read_value<T>(
         &self,
         flag: &str,
         subject: &Subject,
@@ -675,7 +678,6 @@ impl<'a> Page<'a> {
     /// As `Client::bool`.
     #[inline]
     pub fn bool(&self, flag: &str, subject: &Subject, default: bool) -> bool {
-        // Not through `with_default`: copying the page would cost a pin a tenth of the read.
         let convert = |value: ValueRef<'_>| value.as_bool();
         let value = self.read_value(flag, subject, Some(default), convert);
         value.unwrap_or(default)

@@ -3,7 +3,7 @@
 //! JavaScript writes a request to [`input`], calls a function, and reads the result at [`output`]. Evaluations use a
 //! compact encoding (`subject.rs`); everything else is JSON (`messages.rs`). Times are milliseconds.
 
-#![allow(unsafe_code, reason = "only the no_mangle attributes")]
+#![allow(unsafe_code, reason = "no_mangle, and ASCII as text")]
 
 mod clock;
 mod connection;
@@ -95,8 +95,8 @@ pub extern "C" fn keep_subject(len: usize) {
 pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32, getter: u32) -> isize {
     with_subject(len, now, unix, |flags, flag, subject, output| {
         let getter = Getter::numbered(getter);
-        let page = flags.page(pin).with_default(getter.boolean_default());
-        let encoded = page.value_as(flag, subject, |value| {
+        let default = getter.boolean_default();
+        let encoded = flags.page(pin).read_value(flag, subject, default, |value| {
             let value = getter.accept(value)?;
             Some(match value.as_bool() {
                 Some(value) => -1 - isize::from(value),

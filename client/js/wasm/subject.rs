@@ -32,7 +32,12 @@ impl<'a> Reader<'a> {
             [LONG] => u32::from_le_bytes(self.bytes()?),
             [len] => len.into(),
         };
-        str::from_utf8(self.0.split_off(..len as usize)?).ok()
+        let bytes = self.0.split_off(..len as usize)?;
+        if bytes.is_ascii() {
+            // SAFETY: ASCII is valid UTF-8. The full check takes a tenth of a read.
+            return Some(unsafe { str::from_utf8_unchecked(bytes) });
+        }
+        str::from_utf8(bytes).ok()
     }
 
     /// `None` at the end of a list.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::testing::TestClient;
-use pennon_client::{Client, Freshness, Page, Pinned, Subject};
+use pennon_client::{Client, Page, Pinned, Subject};
 use pennon_client_core::evaluation::Getter;
 use pennon_client_core::exposures::outcome_attributes;
 use pyo3::exceptions::PyValueError;
@@ -82,23 +82,14 @@ impl Flags {
         subject: &Subject,
         getter: Getter,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let mut may_warn = false;
         let value = self.read(py, |page| {
-            let page = page.with_default(getter.boolean_default());
-            let (found, value) = page.evaluate_as(flag, subject, |value| {
+            page.read_value(flag, subject, getter.boolean_default(), |value| {
                 let value = getter.accept(value)?;
                 Some(results::value(py, Some(value)))
-            });
-            // A stale pin can give a fresh result, from the client's version.
-            let is_from_other_version = found.snapshot_version() != page.version();
-            may_warn = found.freshness() == Freshness::Stale || is_from_other_version;
-            value.unwrap_or_else(|| results::value(py, None))
-        })?;
-        // A fresh read that finds its value has no warning.
-        if may_warn || value.is_none() {
-            log::after_evaluation(py)?;
-        }
-        Ok(value)
+            })
+        });
+        log::after_evaluation(py)?;
+        value.unwrap_or_else(|| results::value(py, None))
     }
 
     fn details_for<'py>(

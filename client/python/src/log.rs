@@ -51,7 +51,16 @@ impl Log {
 }
 
 /// Logs the warnings of this thread's last evaluation.
+#[inline]
 pub(crate) fn after_evaluation(py: Python<'_>) -> PyResult<()> {
+    if OF_EVALUATION.with_borrow(Vec::is_empty) {
+        return Ok(());
+    }
+    log_evaluation_warnings(py)
+}
+
+#[cold]
+fn log_evaluation_warnings(py: Python<'_>) -> PyResult<()> {
     for warning in OF_EVALUATION.take() {
         let logger = py.import("pennon._listener")?.getattr("logger")?;
         logger.call_method1("warning", ("%s", warning))?;

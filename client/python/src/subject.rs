@@ -15,18 +15,16 @@ pub(crate) fn with_subject<'py, T>(
     key: &Bound<'py, PyAny>,
     attributes: &Bound<'py, PyAny>,
     reported: &Py<PySet>,
-    run: impl FnOnce(&str, &Subject) -> T,
+    run: impl Fn(&str, &Subject) -> T,
 ) -> PyResult<T> {
-    if let (Some(flag), Some(subject)) = (text(flag), plain_subject(key, attributes)) {
-        return Ok(run(flag, &subject));
+    if let Some(result) = with_plain_subject(flag, key, attributes, &run) {
+        return Ok(result);
     }
     let module = flag.py().import("pennon._subject")?;
     let plain = module.call_method1("normalize", (flag, key, attributes, reported))?;
     let [flag, key, attributes]: [Bound<'py, PyAny>; 3] = plain.extract()?;
-    match (text(&flag), plain_subject(&key, &attributes)) {
-        (Some(flag), Some(subject)) => Ok(run(flag, &subject)),
-        _ => Err(PyTypeError::new_err("the subject could not be converted")),
-    }
+    with_plain_subject(&flag, &key, &attributes, &run)
+        .ok_or_else(|| PyTypeError::new_err("the subject could not be converted"))
 }
 
 /// The text of a flag key, for a subject that is converted already.
@@ -64,13 +62,25 @@ pub(crate) fn outcome_id<'a>(
     Ok(id.into())
 }
 
-/// Runs no Python code, so nothing can change the dictionary meanwhile.
+/// `None` if anything is unusual. No Python code runs before `run`, so nothing can change the dictionary meanwhile.
+///
+/// It does not return the subject, which is so large that moving it would take a seventh of a read.
 #[inline(always)]
-fn plain_subject(key: &Bound<'_, PyAny>, attributes: &Bound<'_, PyAny>) -> Option<Subject> {
+fn with_plain_subject<T>(
+    flag: &Bound<'_, PyAny>,
+    key: &Bound<'_, PyAny>,
+    attributes: &Bound<'_, PyAny>,
+    run: &impl Fn(&str, &Subject) -> T,
+) -> Option<T> {
+    let flag = text(flag)?;
     let mut items: SmallVec<[_; 8]> = SmallVec::new();
     if !attributes.is_none() {
         let attributes = attributes.cast_exact::<PyDict>().ok()?;
-        items.extend(attributes.iter().filter(|(_, value)| !value.is_none()));
+        for (name, value) in attributes {
+            if !value.is_none() {
+                items.push((name, value));
+            }
+        }
     }
     let mut is_plain = true;
     let values = items.iter().map_while(|(name, value)| {
@@ -80,7 +90,10 @@ fn plain_subject(key: &Bound<'_, PyAny>, attributes: &Bound<'_, PyAny>) -> Optio
         found
     });
     let subject = Subject::borrowed(text(key)?, values);
-    is_plain.then_some(subject)
+    if !is_plain {
+        return None;
+    }
+    Some(run(flag, &subject))
 }
 
 #[inline]
