@@ -578,7 +578,7 @@ impl DraftBatch {
                 .compiled(&environment)
                 .and_then(|here| here.state(&key));
             let limits = decided.limits_of(&environment, &key, limits);
-            let is_switch = decided.switched.contains(&cause);
+            let is_switch = decided.switched.contains(&cause) || cause.kind() == Kind::KillSwitch;
             let state = compile_checked(next, &environment, &key, self.version, &limits, is_switch)
                 .map_err(|fault| self.located(decided, &cause, fault))?;
             if state.is_none() && before.is_none() {

@@ -172,6 +172,40 @@ fn a_recovery_keeps_off_what_a_relay_knows_to_be_off() {
 }
 
 #[test]
+fn a_recovery_resumes_no_launch_that_a_relay_knows_to_be_stopped() {
+    let mut region = Region::start();
+    let launches = ["off-before", "untargeted", "wanted"].map(|flag| {
+        region.run(&format!("flag create {flag}"));
+        if flag != "untargeted" {
+            region.run(&format!("flag disable {flag} -e prod"));
+        }
+        let line = format!("flag enable {flag} -e prod --at +7d --yes -o json");
+        region.run(&line).json()["pending"].take()
+    });
+    region.run("backup b");
+    for flag in ["off-before", "untargeted", "pay"] {
+        region.run(&format!("flag disable {flag} -e prod"));
+    }
+    region.relay_serves("off");
+    region.stop_node();
+
+    let recover = format!(
+        "recover --backup b --data new --url {} --relay-token-file relay.token",
+        region.relay_url
+    );
+    region.folder.run(&recover).exits(0);
+    region.node = start_node(&region.folder, &region.address, "new");
+    region.run("pending resume --recovered --yes");
+
+    let all = region.run("pending list -o json").json();
+    let states = launches.map(|id| {
+        let mut items = all["items"].as_array().unwrap().iter();
+        items.find(|item| item["key"] == id).unwrap()["value"]["state"].clone()
+    });
+    assert_eq!(states, ["suspended", "suspended", "active"]);
+}
+
+#[test]
 fn a_relay_serves_an_application_of_projects_and_passes_metadata_on() {
     let region = Region::start();
     eventually("level 16", || {

@@ -62,6 +62,19 @@ pub(super) fn affected(
             }
         }
     }
+    // A disable of a flag that is off writes only its record. The state's version moves all the same, because
+    // that is how a recovery learns of the kill switch from a relay.
+    for Write { object, value, .. } in writes {
+        if object.kind() == Kind::KillSwitch
+            && value.is_some()
+            && let Some(environment) = object.environment()
+            && let Some(key) = state_key(&object.sibling(Kind::Policy))
+        {
+            found
+                .entry((environment.clone(), key))
+                .or_insert_with(|| object.clone());
+        }
+    }
     found
         .into_iter()
         .map(|((environment, key), cause)| (environment, key, cause))

@@ -54,17 +54,14 @@ pub(super) async fn later_disables(
     for (snapshot, url) in snapshots {
         let environment = snapshot.config().environment();
         for state in snapshot.config().states() {
-            let known = old
-                .compiled(environment)
-                .and_then(|here| here.state(state.state_key()));
-            let Some(known) = known.filter(|_| state.kind() == StateKind::Flag) else {
+            let is_known = old.object(&ObjectId::flag(state.key())).is_some();
+            if state.kind() != StateKind::Flag || !is_known {
                 continue;
-            };
-            let before = flag_state(&known.encoded)?;
-            let after = flag_state(state)?;
+            }
+            let flag = flag_state(state)?;
             let policy = ObjectId::policy(environment.clone(), state.key());
-            // A flag that is off in both states may have a scheduled launch, which ran and was then killed.
-            if !after.enabled && (before.enabled || after.policy_at > old.version()) {
+            // Also if the backup has it off, or without a policy: the kill switch may have stopped a launch.
+            if !flag.enabled && flag.changed_at > old.version() {
                 disables.insert(policy, url.clone());
             } else {
                 disables.remove(&policy);
