@@ -79,6 +79,7 @@ codes! {
     NotSignedIn = "not-signed-in",
     PastStalenessBound = "past-staleness-bound",
     ReadWithoutQuorum = "read-without-quorum",
+    RemovesMost = "removes-most",
     RulePosition = "rule-position",
     SegmentDiffers = "segment-differs",
     TlsRequired = "tls-required",

@@ -92,6 +92,7 @@ fn a_file_replaces_the_members_and_keeps_the_other_exclusions() {
     for (text, cause) in [
         ("id\n", "ids.csv"),
         ("ERROR: no such table\n", "remove 2 of the 2"),
+        ("ed\n", "--force"),
     ] {
         fs::write(folder.path("ids.csv"), text).unwrap();
         let refused = run("segment add paying --replace --from-file ids.csv --yes");

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use pennon_client::api::{MembersEdit, Object, ObjectName, PreviewRequest};
 use pennon_editing::edits::{EditError, ids};
 use pennon_editing::stored::segments_named;
+use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
@@ -95,10 +96,13 @@ impl SegmentVerb {
         }));
         let request = build!(PreviewRequest { members });
         let summary = format!("{} subjects", if replaces { "replace" } else { action });
-        args.review
-            .save_noting(context, request, &summary, &notes)
-            .await
-            .map(drop)
+        let saving = args.review.save_noting(context, request, &summary, &notes);
+        match saving.await {
+            Err(failure) if failure.is(Code::RemovesMost) => {
+                Err(failure.hint("If the list is complete, add --force."))
+            }
+            saved => saved.map(drop),
+        }
     }
 }
 

@@ -356,6 +356,7 @@ fn problem(editor: &Editor, error: &EditError) -> Problem {
                 .with_code(Code::EditConflict)
         }
         EditError::AmbiguousColumn(_) => invalid(error).with_code(Code::AmbiguousColumn),
+        EditError::RemovesMost { .. } => invalid(error).with_code(Code::RemovesMost),
         EditError::SegmentDiffers(_) => invalid(error).with_code(Code::SegmentDiffers),
         EditError::History(why) => Problem::unread(why),
         other => invalid(other),
