@@ -113,13 +113,15 @@ impl<'a> Touched<'a> {
         }
     }
 
-    pub(super) fn insert(&mut self, id: Id, body: Bytes) -> io::Result<()> {
+    /// Returns whether the place was empty.
+    pub(super) fn insert(&mut self, id: Id, body: Bytes) -> io::Result<bool> {
         let added = weight(id.0, &id.1, &body);
         let group = self.group_of(&id)?;
-        let replaced = group.get(&id).map_or(0, |old| weight(id.0, &id.1, old));
+        let replaced = group.get(&id).map(|old| weight(id.0, &id.1, old));
         group.insert(id, body);
-        self.sum = self.sum.wrapping_add(added).wrapping_sub(replaced);
-        Ok(())
+        self.sum = self.sum.wrapping_add(added);
+        self.sum = self.sum.wrapping_sub(replaced.unwrap_or(0));
+        Ok(replaced.is_none())
     }
 
     pub(super) fn remove(&mut self, id: &Id) -> io::Result<Option<Bytes>> {

@@ -1,15 +1,17 @@
 //! The versions and record sizes of each object, in memory.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
+
+use foldhash::{HashMap, HashSet};
 
 use super::{Keep, spared};
 
 /// Holds no object without a record.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    lines: BTreeMap<Vec<u8>, Records>,
+    lines: HashMap<Vec<u8>, Records>,
     /// The objects with a [spared] record.
-    spared: BTreeSet<Vec<u8>>,
+    spared: HashSet<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -69,7 +71,7 @@ impl Index {
 
     pub(super) fn ending_with(&self, suffix: &[u8]) -> Vec<Vec<u8>> {
         let found = self.lines.keys().filter(|object| object.ends_with(suffix));
-        found.cloned().collect()
+        sorted(found)
     }
 
     pub(super) fn spared_count(&self) -> u64 {
@@ -88,7 +90,7 @@ impl Index {
             .lines
             .iter()
             .filter(|(_, records)| records.list.len() > max);
-        long.map(|(object, _)| object.clone()).collect()
+        sorted(long.map(|(object, _)| object))
     }
 
     /// The versions that an object loses when it gains `staged`: versions and sizes, oldest first.
@@ -143,6 +145,13 @@ impl Index {
             self.lines.remove(object);
         }
     }
+}
+
+/// The order of a hash map would make a simulation differ between two runs.
+fn sorted<'a>(objects: impl Iterator<Item = &'a Vec<u8>>) -> Vec<Vec<u8>> {
+    let mut objects = Vec::from_iter(objects.cloned());
+    objects.sort();
+    objects
 }
 
 #[cfg(test)]

@@ -281,14 +281,15 @@ impl Writer {
         })?;
         for (object, body) in records {
             let id = (spared::VERSION, object);
-            totals.count -= u64::from(touched.remove(&id)?.is_some());
             let Some(body) = body else {
+                totals.count -= u64::from(touched.remove(&id)?.is_some());
                 edits.removed.push(id);
                 continue;
             };
-            totals.count += 1;
             edits.added.push((id.clone(), body.len()));
-            touched.insert(id, body)?;
+            // It is replaced in place, because the group of a record that was removed is searched in sled again.
+            let is_new = touched.insert(id, body)?;
+            totals.count += u64::from(is_new);
         }
         Ok(())
     }

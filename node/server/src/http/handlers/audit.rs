@@ -6,8 +6,7 @@
 //!
 //! Left out: the history of one object under its own path (`history.rs`).
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use pennon_client::api;
@@ -299,17 +298,7 @@ impl Filter {
             (None, None, Some(inputs)) => Vec::from_iter(inputs.iter().chain(&self.near_inputs)),
             _ => return changes.lines(self.object.as_ref(), below, len),
         };
-        let mut lines = Vec::new();
-        for object in objects {
-            lines.extend(changes.lines(Some(object), below, len)?);
-        }
-        lines.sort_by_cached_key(|line| {
-            Reverse((line.change.version, line.change.object.history_key()))
-        });
-        if let Some(last) = lines.get(len - 1).map(|line| line.change.version) {
-            lines.retain(|line| line.change.version >= last);
-        }
-        Ok(lines)
+        merged_lines(changes, &objects, below, len)
     }
 
     fn page(&self, changes: &Changes, below: Option<Version>, limit: usize) -> io::Result<Page> {
@@ -360,6 +349,34 @@ impl Filter {
             }
         }
     }
+}
+
+/// The newest `len` lines of some objects, and the rest of the last version among them.
+fn merged_lines(
+    changes: &Changes,
+    objects: &[&ObjectId],
+    below: Option<Version>,
+    len: usize,
+) -> io::Result<Vec<Line>> {
+    // In a long history each line is a read from the disk, so only the next one of each object is read.
+    let next_of = |object: &ObjectId, below: Option<Version>| {
+        let line = changes.lines(Some(object), below, 1)?.pop();
+        io::Result::Ok(line.map(|line| ((line.change.version, object.history_key()), line)))
+    };
+    let mut candidates = BTreeMap::new();
+    for object in objects {
+        candidates.extend(next_of(object, below)?);
+    }
+    let mut lines: Vec<Line> = Vec::new();
+    while let Some(((version, _), line)) = candidates.pop_last() {
+        let last_version = lines.last().map(|last| last.change.version);
+        if lines.len() >= len && last_version != Some(version) {
+            break;
+        }
+        candidates.extend(next_of(&line.change.object, Some(version))?);
+        lines.push(line);
+    }
+    Ok(lines)
 }
 
 /// Whether a version requested, scheduled, approved or cancelled a pending change.
