@@ -14,17 +14,6 @@
 //! assertions that hold inside a character, such as `(?-u:\B)`, its search is quadratic and misses
 //! matches. Here there is no inside of a character.
 //!
-//! ```text
-//! measured, release build, one core     built in    holds     by regex-automata
-//! ^user-\d+$                             0.01 ms    1.4 kB      0.2 ms   18 kB
-//! (?i)chrome/\d+                         0.01 ms    1.5 kB      0.3 ms   24 kB
-//! \w+@\w+\.com$                          0.08 ms     10 kB        7 ms  328 kB
-//! 400 words of 9 letters                    7 ms    151 kB       11 ms  444 kB
-//! 1,000 values like @word\.com$            15 ms    303 kB
-//! worst found: refused within 30 ms and 10 MB, accepted with 530 kB
-//! ```
-//! A search takes 2 to 4 ns for each character.
-//!
 //! Left out: Unicode word boundaries (refused, with the ASCII form as a hint), and where the match
 //! is.
 
