@@ -275,3 +275,59 @@ fn a_schedule_keeps_the_newest_of_its_own_backups() {
         assert_eq!(std::fs::read(folder.path(name)).unwrap(), b"kept");
     }
 }
+
+#[test]
+fn a_schedule_deletes_no_backup_with_a_later_version() {
+    let (node, rebuilt, folder) = (Single::with_flag(), Single::with_flag(), Folder::new());
+    for flag in ["one", "two", "three", "four"] {
+        let line = format!("flag create {flag} --url {}", node.url);
+        folder.run(&line).exits(0);
+    }
+    let full = "flags-20200101T000000Z.backup";
+    let line = format!("backup {full} --url {}", node.url);
+    folder.run(&line).exits(0);
+
+    let line = format!("backup flags.backup --keep 1 --url {}", rebuilt.url);
+    folder.run(&line).exits(0).complains("later version");
+    assert!(folder.path(full).exists());
+}
+
+#[test]
+fn a_stale_backup_comes_from_the_survivor_of_a_wiped_majority() {
+    let folder = Folder::new();
+    let apis = [(); 3].map(|()| free_address());
+    let peers = [(); 3].map(|()| free_address().to_string());
+    let start = |at: usize, data: &str| {
+        let line = format!(
+            "serve --name n{at} --data {data}{at} --listen {} --peer-listen {} --expect 3 --join {}",
+            apis[at],
+            peers[at],
+            peers.join(",")
+        );
+        folder.start(&line, &[])
+    };
+    let mut nodes = [0, 1, 2].map(|at| start(at, "old"));
+    for node in &mut nodes {
+        node.says("is ready");
+    }
+    let urls = apis.map(|api| format!("http://{api}"));
+    for line in ["flag create pay", "flag list"] {
+        folder.run(&format!("{line} --url {}", urls[2])).exits(0);
+    }
+    for node in &mut nodes[..2] {
+        node.signal(Signal::KILL);
+        node.ended();
+    }
+    let _wiped = [0, 1].map(|at| start(at, "new"));
+
+    eventually("the refusal of the wiped node", || {
+        let line = format!("flag list --stale --timeout 2s --url {}", urls[0]);
+        let said = folder.run(&line);
+        assert_ne!(said.code, Some(0), "{said:?}");
+        said.err
+            .contains("none of the cluster's data")
+            .then_some(())
+    });
+    let line = format!("backup b --stale --url {}", urls.join(","));
+    folder.run(&line).exits(0).prints("1 flag");
+}

@@ -240,7 +240,13 @@ async fn fetch(
             plane.at_least(min_version, left()).await.map_err(failed)?;
             // The proof before the view, so that it covers it. (I5)
             let fresh_at = plane.fresh_at();
-            Ok((plane.view(), fresh_at))
+            let view = plane.view();
+            // Its empty state is no older state of the cluster, and would pass for one in a backup or a list.
+            if how == Consistency::Stale && view.version() == Version::ZERO {
+                let why = "this node has none of the cluster's data; use another node";
+                return Err(Problem::new(super::problem::Slug::NotFreshEnough, why).retry());
+            }
+            Ok((view, fresh_at))
         }
     }
 }

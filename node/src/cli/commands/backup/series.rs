@@ -8,7 +8,7 @@ use jiff::civil::DateTime;
 use pennon_cli::failure::Failure;
 use pennon_cli::remote::connection::CliContext;
 
-use super::{download, open_verified, parts, unreadable};
+use super::{download, open, open_verified, parts, unreadable};
 
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
@@ -30,7 +30,7 @@ pub(super) async fn add(
     // Runs that are killed leave one unfinished file, and not one each.
     download::save(context, &newest, &download::unfinished(pattern)?).await?;
     // No older backup gives way to one that could not be restored.
-    open_verified(&newest)?;
+    let version = open_verified(&newest)?.machine().version();
 
     let is_of_series = |name: &str| {
         let time = name
@@ -49,6 +49,14 @@ pub(super) async fn add(
     }
     others.sort();
     for old in others.iter().rev().skip(keep.get() - 1) {
+        // Versions rise even through a recovery. So the new one is from a node that lags, or from another cluster.
+        if open(old).is_ok_and(|backup| backup.machine().version() > version) {
+            context.terminal.note(format!(
+                "warning: kept {}, which has a later version than the new backup",
+                old.display()
+            ));
+            continue;
+        }
         fs::remove_file(old).map_err(|why| Failure::unwritable(old, &why))?;
         context.terminal.note(format!("deleted {}", old.display()));
     }
