@@ -172,6 +172,29 @@ fn a_recovery_keeps_off_what_a_relay_knows_to_be_off() {
 }
 
 #[test]
+fn a_repeated_recovery_asks_the_relay_that_has_followed_the_first() {
+    let mut region = Region::start();
+    region.run("backup b");
+    region.stop_node();
+    region
+        .folder
+        .run("recover --backup b --data first")
+        .exits(0);
+    region.node = start_node(&region.folder, &region.address, "first");
+    region.run("flag disable pay -e prod");
+    region.relay_serves("off");
+    region.stop_node();
+
+    let recover = "recover --backup b --data second --relay-token-file relay.token";
+    let without_relay = format!("{recover} --url http://{}", free_address());
+    let refused = region.folder.run(&without_relay).exits(7);
+    refused.complains("omit --relay-token-file");
+    let with_relay = format!("{recover} --url {}", region.relay_url);
+    let recovered = region.folder.run(&with_relay).exits(0);
+    recovered.prints("prod/pay stays off");
+}
+
+#[test]
 fn a_recovery_resumes_no_launch_that_a_relay_knows_to_be_stopped() {
     let mut region = Region::start();
     let launches = ["off-before", "untargeted", "wanted"].map(|flag| {

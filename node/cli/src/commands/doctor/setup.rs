@@ -55,7 +55,8 @@ pub(super) fn lost_majority(seen: &Seen, cluster: &Cluster) -> Option<Finding> {
     );
     let todo = format!(
         "Unless the old directories still exist, follow docs/runbook.md#recover-from-a-lost-majority. \
-         Stop the empty nodes and then {survivor}, and run there: pennon recover --survivor DATA_DIR --data NEW_DIR --name {survivor} --replace {}",
+         Stop the empty nodes and then {survivor}, and run there: pennon recover --survivor DATA_DIR --data NEW_DIR --name {survivor} --replace {} \
+         (with relays, add --url RELAY --relay-token-file FILE)",
         cluster.cluster_id
     );
     Some(Finding::new(State::Bad, "cluster", text).todo(todo))

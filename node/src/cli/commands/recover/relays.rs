@@ -11,7 +11,7 @@ use pennon_client::admin::{Admin, EnvironmentSnapshot};
 use pennon_evaluator::state::FlagState;
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_evaluator::{EncodedState, EvaluationState, StateKind};
-use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::command::{ClusterId, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
 use super::ANSWER_MAX;
@@ -27,15 +27,18 @@ pub(super) async fn later_disables(
         [] => std::slice::from_ref(&context.token),
         given => given,
     };
+    // A relay that was chosen for this recovery may follow a cluster that an earlier one made.
+    let is_chosen = !relay_tokens.is_empty();
+    let cluster = (!is_chosen).then(|| old.cluster());
     let reads = context
         .urls
         .iter()
-        .map(|url| read_relay(context, url, tokens, old));
+        .map(|url| read_relay(context, url, tokens, old, cluster));
     let mut snapshots = Vec::new();
     for (url, read) in context.urls.iter().zip(join_all(reads).await) {
         match read {
             Ok(found) => snapshots.extend(found.into_iter().map(|snapshot| (snapshot, url))),
-            Err(why) if why.status().is_some() && !relay_tokens.is_empty() => {
+            Err(why) if why.status().is_some() && is_chosen => {
                 let text = format!("{url} refused: {why}; nothing was recovered");
                 return Err(Failure::new(Exit::CheckFailed, text)
                     .hint("Give a token that this relay knows, or remove it from --url."));
@@ -45,6 +48,11 @@ pub(super) async fn later_disables(
                 .terminal
                 .note(shown(&format!("cannot ask {url}: {why}"))),
         }
+    }
+    if is_chosen && snapshots.is_empty() {
+        let text = "no relay in --url answered; nothing was recovered";
+        let hint = "Correct --url. To go on without later kill switches, omit --relay-token-file.";
+        return Err(Failure::new(Exit::CheckFailed, text).hint(hint));
     }
     warn_of_unasked(context, &snapshots, old);
     snapshots.retain(|(snapshot, _)| snapshot.version() > old.version());
@@ -91,22 +99,26 @@ fn flag_state(state: &EncodedState) -> Result<FlagState, Failure> {
     }
 }
 
-/// The environments that a relay of the old cluster shows to these tokens. Any other server has none.
+/// The environments that a relay shows to these tokens. Any other server has none, nor has a relay that does not
+/// follow `cluster`, if that is given.
 async fn read_relay(
     context: &CliContext,
     url: &str,
     tokens: &[Option<String>],
     old: &Machine,
+    cluster: Option<ClusterId>,
 ) -> Result<Vec<EnvironmentSnapshot>, pennon_client::Error> {
     let probe = context.admin_for(url, None)?.with_timeout(ANSWER_MAX);
     if !is_relay(&probe).await? {
         return Ok(Vec::new());
     }
-    let ready = probe
-        .request(Method::GET, "/readyz", HeaderMap::new(), None)
-        .await?;
-    if ready.header(HEADER_CLUSTER) != Some(&old.cluster().to_string()) {
-        return Ok(Vec::new());
+    if let Some(cluster) = cluster {
+        let ready = probe
+            .request(Method::GET, "/readyz", HeaderMap::new(), None)
+            .await?;
+        if ready.header(HEADER_CLUSTER) != Some(&cluster.to_string()) {
+            return Ok(Vec::new());
+        }
     }
     let mut reads = Vec::new();
     for token in tokens {
