@@ -179,6 +179,8 @@ impl Node {
         app.connections_max = connections_max;
         app.began_empty = identity.cluster.is_none();
         app.setting_digests = setting_digests;
+        let exposures_held = options.exposures_held.to_string();
+        app.setting_digests.push(("exposures-held", exposures_held));
         app.workloads = store.start_workloads(workloads, clock.clone(), &stop).await;
         (app.oidc, app.integrations) = (oidc, Arc::new(integrations));
         let shared = Arc::new(Shared {
