@@ -295,15 +295,17 @@ fn a_schedule_deletes_no_backup_with_a_later_version() {
 #[test]
 fn a_stale_backup_comes_from_the_survivor_of_a_wiped_majority() {
     let folder = Folder::new();
+    std::fs::write(folder.path("operator"), "0123456789abcdef".repeat(4)).unwrap();
+    let run = |line: String| folder.run(&format!("{line} --token-file operator"));
     let apis = [(); 3].map(|()| free_address());
     let peers = [(); 3].map(|()| free_address().to_string());
+    let shared = format!(
+        "--autopilot --admin-token-file operator --expect 3 --join {}",
+        peers.join(",")
+    );
     let start = |at: usize, data: &str| {
-        let line = format!(
-            "serve --name n{at} --data {data}{at} --listen {} --peer-listen {} --expect 3 --join {}",
-            apis[at],
-            peers[at],
-            peers.join(",")
-        );
+        let addresses = format!("--listen {} --peer-listen {}", apis[at], peers[at]);
+        let line = format!("serve --name n{at} --data {data}{at} {addresses} {shared}");
         folder.start(&line, &[])
     };
     let mut nodes = [0, 1, 2].map(|at| start(at, "old"));
@@ -312,7 +314,7 @@ fn a_stale_backup_comes_from_the_survivor_of_a_wiped_majority() {
     }
     let urls = apis.map(|api| format!("http://{api}"));
     for line in ["flag create pay", "flag list"] {
-        folder.run(&format!("{line} --url {}", urls[2])).exits(0);
+        run(format!("{line} --url {}", urls[2])).exits(0);
     }
     for node in &mut nodes[..2] {
         node.signal(Signal::KILL);
@@ -322,12 +324,12 @@ fn a_stale_backup_comes_from_the_survivor_of_a_wiped_majority() {
 
     eventually("the refusal of the wiped node", || {
         let line = format!("flag list --stale --timeout 2s --url {}", urls[0]);
-        let said = folder.run(&line);
+        let said = run(line);
         assert_ne!(said.code, Some(0), "{said:?}");
         said.err
             .contains("none of the cluster's data")
             .then_some(())
     });
     let line = format!("backup b --stale --url {}", urls.join(","));
-    folder.run(&line).exits(0).prints("1 flag");
+    run(line).exits(0).prints("1 flag");
 }
