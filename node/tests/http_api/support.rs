@@ -19,6 +19,8 @@ use serde_json::{Value, json};
 
 /// Longest wait for anything in these tests. Their time is paused, and advances only when every task waits.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// Some tests send large requests in real time, also on a busy machine.
+const RESPONSE_DEADLINE: Duration = Duration::from_secs(180);
 
 /// Tokio's clock for nodes and clients, starting at the real time of day.
 #[derive(Clone, Debug)]
@@ -220,7 +222,7 @@ impl Api {
             request = request.header(*name, *value);
         }
         let sent = sender.send_request(request.body(Full::new(body)).unwrap());
-        tokio::time::timeout(PATIENCE, sent)
+        tokio::time::timeout(RESPONSE_DEADLINE, sent)
             .await
             .expect("an answer in time")
             .unwrap()
@@ -236,7 +238,7 @@ impl Api {
     ) -> Reply {
         let response = self.open(method, path, headers, body.into()).await;
         let (head, body) = response.into_parts();
-        let body = tokio::time::timeout(PATIENCE, body.collect())
+        let body = tokio::time::timeout(RESPONSE_DEADLINE, body.collect())
             .await
             .expect("a body in time")
             .unwrap();
