@@ -48,6 +48,8 @@ def test_decisions(theme, connect):
         found = client.details(decision["flag"], subject["key"], subject["attributes"])
         for name in ("version", "age", "age_ms"):
             found.pop(name, None)
+        # These flags have no metadata, which Python gives as an empty mapping.
+        assert not found.pop("metadata", None)
         expected = {k: v for k, v in expected.items() if v is not None and k != "flag"}
         assert found == expected, decision
         assert isinstance(found.get("value"), bool) == isinstance(answer["value"], bool)
