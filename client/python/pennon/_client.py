@@ -218,6 +218,7 @@ class Client(Flags):
     def close(self) -> None:
         """Disconnects, writes the cache and sends the remaining events and counts.
 
+        No callback begins after it, and it waits up to a second for one that is running.
         Evaluations go on with the last snapshot. The first stale one logs a warning.
         """
         self._native.close()

@@ -1,5 +1,6 @@
 //! A connected client. It replaces a task that was inherited or has died, and calls the listener.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -7,19 +8,25 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use pennon_client::Status;
 use pennon_client_core::platform::process::Process;
-use pyo3::call::PyCallArgs;
 use pyo3::exceptions::{PyTimeoutError, PyValueError};
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::options::Options;
-use crate::results;
 use crate::task::{Task, Updates, wait_until};
+use crate::{os, results};
 
 /// The pause between restarts of a task that keeps dying, or cannot start.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// For how long after a fork the parent's outage is assumed to go on.
 const OUTAGE_MEMORY: Duration = Duration::from_secs(1);
+/// How long `close` waits for a running callback, which could be waiting for the caller.
+const CALLBACK_WAIT_MAX: Duration = Duration::from_secs(1);
+
+thread_local! {
+    static IS_CALLBACK_THREAD: Cell<bool> = const { Cell::new(false) };
+}
 
 pub(crate) struct Live {
     options: Options,
@@ -199,7 +206,7 @@ impl Live {
     }
 
     pub(crate) fn close(&self, py: Python<'_>) {
-        let was_closed = self.is_closed.swap(true, Ordering::Relaxed);
+        let was_closed = self.is_closed.swap(true, Ordering::SeqCst);
         let task = self.task.load_full();
         task.client.mark_closed();
         if task.is_inherited() {
@@ -207,6 +214,11 @@ impl Live {
             return;
         }
         py.detach(|| task.stop());
+        // The interpreter may shut down next, and a thread that enters it meanwhile can crash the process.
+        if !IS_CALLBACK_THREAD.get() {
+            let is_outside = || !task.is_calling_back.load(Ordering::SeqCst);
+            py.detach(|| wait_until(is_outside, CALLBACK_WAIT_MAX));
+        }
         self.log(py, &task);
         if task.end.is_abnormal() && !was_closed {
             self.report_death(py, &task);
@@ -219,8 +231,16 @@ impl Live {
         }
     }
 
-    fn call<'py>(&self, py: Python<'py>, method: &str, arguments: impl PyCallArgs<'py>) {
-        if let Err(error) = self.listener.bind(py).call_method1(method, arguments) {
+    fn call<'py, A>(&self, py: Python<'py>, method: &str, arguments: A)
+    where
+        A: IntoPyObject<'py, Output = Bound<'py, PyTuple>>,
+    {
+        let call = || {
+            let method = self.listener.bind(py).getattr(method)?;
+            let arguments = arguments.into_pyobject(py).map_err(Into::into)?;
+            os::call_until_shutdown(&method, &arguments)
+        };
+        if let Err(error) = call() {
             error.write_unraisable(py, None);
         }
     }
@@ -232,6 +252,7 @@ impl Live {
         let thread = std::thread::Builder::new().name("pennon-callbacks".to_owned());
         // Python code expects the stack of a Python thread.
         thread.stack_size(8 << 20).spawn(move || {
+            IS_CALLBACK_THREAD.set(true);
             runtime.block_on(async {
                 tokio::select! {
                     _ = live.follow(&task, updates) => {}
@@ -244,7 +265,18 @@ impl Live {
         Ok(())
     }
 
-    /// `try_attach` does nothing while the interpreter shuts down.
+    /// Enters the interpreter from the callback thread, unless the client is closed.
+    fn call_back<T>(&self, task: &Task, run: impl FnOnce(Python<'_>) -> T) -> Option<T> {
+        // `close` uses the two flags in the opposite order, so at least one thread sees the other's.
+        task.is_calling_back.store(true, Ordering::SeqCst);
+        let mut result = None;
+        if !self.is_closed.load(Ordering::SeqCst) {
+            result = Python::try_attach(run);
+        }
+        task.is_calling_back.store(false, Ordering::SeqCst);
+        result
+    }
+
     async fn follow(&self, task: &Task, mut updates: Updates) -> Option<()> {
         // Subscribers do not hear that the snapshot is stale while calls wait for a node.
         if task.is_settling.load(Ordering::Acquire) {
@@ -262,16 +294,12 @@ impl Live {
             tokio::select! {
                 change = updates.changes.next() => {
                     let change = results::change(&change?);
-                    Python::try_attach(|py| self.call(py, "changed", change));
+                    self.call_back(task, |py| self.call(py, "changed", change));
                 }
                 status = updates.statuses.next() => self.report_status(task, &status?),
                 () = task.log.added.notified() => {
                     // `close` logs the last warnings itself, because the process may end right after it.
-                    Python::try_attach(|py| {
-                        if !self.is_closed.load(Ordering::Relaxed) {
-                            self.log(py, task);
-                        }
-                    });
+                    self.call_back(task, |py| self.log(py, task));
                 }
             }
         }
@@ -281,7 +309,7 @@ impl Live {
         let is_failing = status.counters.failures > 0 && !status.is_connected();
         let is_in_outage = is_failing && !status.is_fresh();
         task.is_in_outage.store(is_in_outage, Ordering::Relaxed);
-        Python::try_attach(|py| match results::status(py, status) {
+        self.call_back(task, |py| match results::status(py, status) {
             Ok(status) => self.call(py, "status_changed", (status,)),
             Err(error) => error.write_unraisable(py, None),
         });
@@ -292,7 +320,7 @@ impl Live {
         while !self.is_closed.load(Ordering::Relaxed) && Arc::ptr_eq(&self.task.load(), dead) {
             // The application may still be closing descriptors.
             std::thread::sleep(RESTART_PAUSE);
-            if Python::try_attach(|py| self.recover(py)).is_none() {
+            if self.call_back(dead, |py| self.recover(py)).is_none() {
                 return;
             }
         }

@@ -1,8 +1,10 @@
-//! The two system interfaces that have no safe wrapper. No other module has unsafe code.
+//! The system interfaces that have no safe wrapper. No other module has unsafe code.
 
 #![allow(unsafe_code)]
 
+use pyo3::ffi::{PyObject, PyObject_CallObject};
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 
 /// Gives the calling thread, and the threads that it starts, an empty descriptor table of their own.
 ///
@@ -53,5 +55,39 @@ pub(crate) fn limit_sigterm_delay() {
             action.sa_sigaction = handle as *const () as libc::sighandler_t;
             libc::sigaction(libc::SIGTERM, &action, std::ptr::null_mut());
         }
+    }
+}
+
+/// Calls Python code that may still be running when the interpreter shuts down.
+///
+/// Before 3.14, Python ends such a thread with `pthread_exit`, whose unwinding aborts the process when it passes Rust's
+/// frames. The thread sleeps here instead, as it does in later versions.
+pub(crate) fn call_until_shutdown<'py>(
+    function: &Bound<'py, PyAny>,
+    arguments: &Bound<'py, PyTuple>,
+) -> PyResult<Bound<'py, PyAny>> {
+    type Declared = unsafe extern "C" fn(*mut PyObject, *mut PyObject) -> *mut PyObject;
+    type Unwinding = unsafe extern "C-unwind" fn(*mut PyObject, *mut PyObject) -> *mut PyObject;
+
+    struct SleepOnDrop;
+
+    impl Drop for SleepOnDrop {
+        fn drop(&mut self) {
+            loop {
+                std::thread::park();
+            }
+        }
+    }
+
+    // If the optimizer saw the declaration, it would assume that nothing unwinds, and remove the guard.
+    let declared: Declared = std::hint::black_box(PyObject_CallObject);
+    // SAFETY: the two types differ only in whether a call may unwind. The thread is attached, both objects are alive,
+    // and the result is a new reference or null.
+    unsafe {
+        let call = std::mem::transmute::<Declared, Unwinding>(declared);
+        let guard = SleepOnDrop;
+        let result = call(function.as_ptr(), arguments.as_ptr());
+        std::mem::forget(guard);
+        Bound::from_owned_ptr_or_err(function.py(), result)
     }
 }

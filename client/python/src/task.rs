@@ -30,6 +30,8 @@ pub(crate) struct Task {
     pub(crate) is_settling: AtomicBool,
     /// Whether the snapshot is stale and the last connection attempt failed.
     pub(crate) is_in_outage: AtomicBool,
+    /// Whether the callback thread is in the interpreter, or about to enter it.
+    pub(crate) is_calling_back: AtomicBool,
     pub(crate) end: Arc<End>,
     process: Process,
     /// Dropping it stops the task.
@@ -96,6 +98,7 @@ impl Task {
             log,
             is_settling: AtomicBool::new(false),
             is_in_outage: AtomicBool::new(false),
+            is_calling_back: AtomicBool::new(false),
             end,
             process: Process::default(),
             stop: Mutex::new(Some(stop)),

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import textwrap
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from rig.documents import put
@@ -417,3 +418,78 @@ def test_events_that_are_lost_at_exit_are_logged(cluster, start):
     cluster.kill("n1")
     program.resume()
     assert "37" in program.finish().split()
+
+
+def test_a_running_callback_finishes_before_the_exit(cluster, start):
+    program = start("""
+        import threading
+
+        has_begun = threading.Event()
+
+        def work(change):
+            has_begun.set()
+            time.sleep(0.05)
+            say("finished")
+
+        flags.on_change(work)
+        say("subscribed")
+        has_begun.wait()
+    """)
+    program.hear()
+    cluster.flag("b")
+    assert program.hear() == ["finished"]
+    program.finish()
+
+
+@pytest.mark.parametrize("ending", ["", "flags.close()"])
+def test_short_programs_exit_without_a_crash(cluster, ending):
+    """Each exit races with the last status that the callback thread reports."""
+    cluster.metric("buy")
+    source = f"""
+        import pennon
+        flags = pennon.Client.from_env()
+        flags.track("buy", "ada")
+        {ending}
+    """
+
+    def exit_code(_):
+        command = [sys.executable, "-c", textwrap.dedent(source)]
+        return subprocess.call(command, env=cluster.client_environ())
+
+    with ThreadPoolExecutor(3) as pool:
+        assert set(pool.map(exit_code, range(60))) == {0}
+
+
+@pytest.mark.parametrize("work", ["flags.close()", "until(lambda: False)"])
+def test_a_callback_that_closes_or_never_returns_allows_the_exit(cluster, start, work):
+    program = start(f"""
+        import threading
+
+        has_begun = threading.Event()
+
+        def work(change):
+            has_begun.set()
+            {work}
+
+        flags.on_change(work)
+        say("subscribed")
+        has_begun.wait()
+    """)
+    program.hear()
+    cluster.flag("b")
+    program.finish()
+
+
+def test_a_daemon_thread_may_be_inside_the_client_at_exit(start):
+    program = start("""
+        import threading
+
+        def work():
+            while True:
+                flags.close()
+                flags.flush()
+
+        threading.Thread(target=work, daemon=True).start()
+        time.sleep(0.05)
+    """)
+    program.finish()
