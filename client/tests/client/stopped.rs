@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use pennon_client::testing::TestClient;
 use pennon_client::{Client, ClientBuilder, Exposures, Page, StalePolicy, Subject};
 use pennon_evaluator::Freshness;
 use pennon_evaluator::wire::Intent;
@@ -286,6 +285,7 @@ async fn the_limit_on_warnings_about_flags_does_not_hide_it() {
 #[tokio::test]
 async fn a_provider_of_a_closed_client_warns() {
     use open_feature::provider::FeatureProvider;
+    use pennon_client::testing::TestClient;
 
     let flags = TestClient::new().set("dark", true).set_stale(true);
     let provider = pennon_client::openfeature::Provider::new(flags.client());
