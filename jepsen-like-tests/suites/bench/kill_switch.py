@@ -45,6 +45,11 @@ def arm(c: Cluster, count: int) -> None:
         c.flag(f"kill-{number}")
 
 
+def rearm(c: Cluster, count: int) -> None:
+    for number in range(count):
+        c.call(f"{ENV}/flags/kill-{number}:enable", method="POST")
+
+
 def paced(c: Cluster, count: int) -> list[float]:
     times = []
     for number in range(count):
@@ -154,7 +159,7 @@ def main(settings: argparse.Namespace) -> None:
         with cluster() as c:
             arm(c, 4 * count)
             idle = statistics.median(paced(c, count))
-            arm(c, count)
+            rearm(c, count)
             before = term(c)
             times, note = loads[name](c)
             elections = term(c) - before

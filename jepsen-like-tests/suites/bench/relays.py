@@ -108,7 +108,7 @@ def measure(program: list[str], clients: int, tls: bool) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench relays", description=__doc__)
     parser.add_argument("program", help=argparse.SUPPRESS)
-    parser.add_argument("--clients", type=int, nargs="+", default=[5_000, 20_000])
+    parser.add_argument("--clients", type=int, nargs="+", default=[5_000])
     kind = parser.add_mutually_exclusive_group()
     kind.add_argument("--tls", action="store_true")
     kind.add_argument(

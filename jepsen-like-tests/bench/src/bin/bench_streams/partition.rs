@@ -36,6 +36,8 @@ const CLIENTS: usize = 20;
 const ARRIVALS: Duration = Duration::from_secs(2);
 /// Members ask each other once a second who is connected, and do not say when they have.
 const ROLL_CALLS: Duration = Duration::from_secs(2);
+/// The time for connected clients to acknowledge a change.
+const ACKNOWLEDGEMENTS: Duration = Duration::from_millis(500);
 
 /// Who is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -177,14 +179,10 @@ async fn partition(who: CutOff, lasts: Duration, number: usize) -> Result<Vec<He
     let links: Vec<(Host, Host)> = others.map(|node| (node, alone)).collect();
     lan::cut(&links, true)?;
     let end = tokio::time::Instant::now() + lasts;
-    let (version, named) = switch(links[0].0, number).await?;
+    let by = links[0].0;
+    let version = switch(by, number).await?;
     let cut_off: BTreeSet<String> = inside.iter().map(|(id, _)| id.clone()).collect();
-    if named != cut_off {
-        let wrong: Vec<_> = named.symmetric_difference(&cut_off).collect();
-        return Err(Failure::new(format!(
-            "the receipt is wrong about {wrong:?}"
-        )));
-    }
+    check_receipt(by, version, number, &cut_off).await?;
     tokio::time::sleep_until(end).await;
     let (mended, mut healing) = (Instant::now(), JoinSet::new());
     for (id, client) in inside {
@@ -197,19 +195,43 @@ async fn partition(who: CutOff, lasts: Duration, number: usize) -> Result<Vec<He
     healing.join_all().await.into_iter().collect()
 }
 
-/// Flips the flag; returns the version, and which clients of this partition the receipt names.
-async fn switch(by: Host, number: usize) -> Result<(Version, BTreeSet<String>)> {
+/// Flips the flag.
+async fn switch(by: Host, number: usize) -> Result<Version> {
     let call = Call::new(Method::POST, switch_path(number % 2 == 1));
     let written = ask(&call.request_id(&number.to_string()), by).await?;
-    let version: Version =
-        serde_json::from_value(written["version"].clone()).map_err(Failure::new)?;
+    serde_json::from_value(written["version"].clone()).map_err(Failure::new)
+}
+
+/// Every receipt must name all clients that are cut off. An early one may also name others, whose acknowledgements are on their way.
+async fn check_receipt(
+    by: Host,
+    version: Version,
+    number: usize,
+    cut_off: &BTreeSet<String>,
+) -> Result<()> {
+    let mut named = laggards(by, version, number).await?;
+    if named != *cut_off && named.is_superset(cut_off) {
+        tokio::time::sleep(ACKNOWLEDGEMENTS).await;
+        named = laggards(by, version, number).await?;
+    }
+    if named != *cut_off {
+        let wrong: Vec<_> = named.symmetric_difference(cut_off).collect();
+        return Err(Failure::new(format!(
+            "the receipt is wrong about {wrong:?}"
+        )));
+    }
+    Ok(())
+}
+
+/// The clients of this partition that the version's receipt names.
+async fn laggards(by: Host, version: Version, number: usize) -> Result<BTreeSet<String>> {
     let path = format!("/v1/environments/{ENVIRONMENT}/receipts?version={version}");
     let receipt = ask(&Call::get(path), by).await?;
     let laggards = receipt["laggards"].as_array().into_iter().flatten();
     let ids = laggards.filter_map(|laggard| laggard["id"].as_str());
     // Those of the partition before have left, and are rightly named until their state is stale.
     let ours = ids.filter(|id| id.starts_with(&format!("{number}-")));
-    Ok((version, ours.map(String::from).collect()))
+    Ok(ours.map(String::from).collect())
 }
 
 async fn heal(client: Client, version: Version, mended: Instant) -> Result<Healed> {
