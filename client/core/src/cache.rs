@@ -217,11 +217,10 @@ pub(crate) fn read_snapshot_file(
         return Ok(Restored { source, ..read });
     }
     let text = pennon_evaluator::decode_text(bytes)?;
-    let environment = match identity {
-        Some(identity) => identity.environment.clone(),
-        None => readable::environment_of(text.as_bytes())?,
+    let answer = match identity {
+        Some(identity) => readable::answer(text.as_bytes(), &identity.environment)?,
+        None => readable::answer_of_any_environment(text.as_bytes())?,
     };
-    let answer = readable::answer(text.as_bytes(), &environment)?;
     let config = match answer {
         readable::Answer::Full(config) => config,
         readable::Answer::Changes(delta) => {

@@ -32,30 +32,33 @@ pub enum Answer {
 
 /// Reads the answer to `GET …/snapshot`, with or without `?since=`.
 pub fn answer(text: &[u8], environment: &EnvironmentKey) -> Result<Answer, Error> {
-    let shown = object(text)?;
-    let found: EnvironmentKey = field(&shown, "environment")?;
-    if found != *environment {
-        let why = format!("it is for environment {found}, not {environment}");
-        return Err(wrong(&why));
-    }
-    match shown.get("intent").map(Value::as_str) {
-        None | Some(Some("full")) => full(&shown, environment).map(Answer::Full),
-        Some(Some("changes")) => changes(&shown, environment).map(Answer::Changes),
-        Some(Some("none")) => Ok(Answer::Nothing {
-            version: field(&shown, "version")?,
-        }),
-        Some(_) => Err(wrong("unsupported intent")),
-    }
+    read_answer(&object(text)?, environment)
 }
 
-/// Reads which environment such an answer is for.
-pub(crate) fn environment_of(text: &[u8]) -> Result<EnvironmentKey, Error> {
+/// Reads such an answer for whichever environment it names.
+pub(crate) fn answer_of_any_environment(text: &[u8]) -> Result<Answer, Error> {
     let shown = object(text)?;
     // `curl -o` also saves the response to a request that failed.
     if let Some(Value::String(detail)) = shown.get("detail") {
         return Err(wrong(&format!("it is an error response: {detail}")));
     }
-    field(&shown, "environment")
+    read_answer(&shown, &field(&shown, "environment")?)
+}
+
+fn read_answer(shown: &Map<String, Value>, environment: &EnvironmentKey) -> Result<Answer, Error> {
+    let found: EnvironmentKey = field(shown, "environment")?;
+    if found != *environment {
+        let why = format!("it is for environment {found}, not {environment}");
+        return Err(wrong(&why));
+    }
+    match shown.get("intent").map(Value::as_str) {
+        None | Some(Some("full")) => full(shown, environment).map(Answer::Full),
+        Some(Some("changes")) => changes(shown, environment).map(Answer::Changes),
+        Some(Some("none")) => Ok(Answer::Nothing {
+            version: field(shown, "version")?,
+        }),
+        Some(_) => Err(wrong("unsupported intent")),
+    }
 }
 
 fn object(text: &[u8]) -> Result<Map<String, Value>, Error> {
@@ -87,9 +90,15 @@ fn states(
     name: &str,
     environment: &EnvironmentKey,
 ) -> Result<Vec<EncodedState>, Error> {
-    let shown: Vec<Map<String, Value>> = field(shown, name)?;
-    let read = shown.iter().map(|state| read_state(state, environment));
-    read.collect()
+    // `field` would copy the whole snapshot.
+    let invalid = || wrong(&format!("field {name:?}: expected an array of objects"));
+    let listed = shown.get(name).and_then(Value::as_array);
+    let mut states = Vec::new();
+    for state in listed.ok_or_else(invalid)? {
+        let state = state.as_object().ok_or_else(invalid)?;
+        states.push(read_state(state, environment)?);
+    }
+    Ok(states)
 }
 
 fn read_state(
