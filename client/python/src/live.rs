@@ -235,12 +235,7 @@ impl Live {
     where
         A: IntoPyObject<'py, Output = Bound<'py, PyTuple>>,
     {
-        let call = || {
-            let method = self.listener.bind(py).getattr(method)?;
-            let arguments = arguments.into_pyobject(py).map_err(Into::into)?;
-            os::call_until_shutdown(&method, &arguments)
-        };
-        if let Err(error) = call() {
+        if let Err(error) = os::call_until_shutdown(self.listener.bind(py), method, arguments) {
             error.write_unraisable(py, None);
         }
     }

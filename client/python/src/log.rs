@@ -10,6 +10,8 @@ use tokio::sync::Notify;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, span};
 
+use crate::os::call_until_shutdown;
+
 /// How many warnings can wait while a callback blocks.
 const WARNINGS_MAX: usize = 256;
 
@@ -63,7 +65,7 @@ pub(crate) fn after_evaluation(py: Python<'_>) -> PyResult<()> {
 fn log_evaluation_warnings(py: Python<'_>) -> PyResult<()> {
     for warning in OF_EVALUATION.take() {
         let logger = py.import("pennon._listener")?.getattr("logger")?;
-        logger.call_method1("warning", ("%s", warning))?;
+        call_until_shutdown(&logger, "warning", ("%s", warning))?;
     }
     Ok(())
 }

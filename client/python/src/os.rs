@@ -58,13 +58,15 @@ pub(crate) fn limit_sigterm_delay() {
     }
 }
 
-/// Calls Python code that may still be running when the interpreter shuts down.
+/// Calls a method or a module's function. Use it in place of `call_method`, because on a daemon thread any Python
+/// code may still be running when the interpreter shuts down.
 ///
 /// Before 3.14, Python ends such a thread with `pthread_exit`, whose unwinding aborts the process when it passes Rust's
 /// frames. The thread sleeps here instead, as it does in later versions.
 pub(crate) fn call_until_shutdown<'py>(
-    function: &Bound<'py, PyAny>,
-    arguments: &Bound<'py, PyTuple>,
+    owner: &Bound<'py, PyAny>,
+    name: &str,
+    arguments: impl IntoPyObject<'py, Output = Bound<'py, PyTuple>>,
 ) -> PyResult<Bound<'py, PyAny>> {
     type Declared = unsafe extern "C" fn(*mut PyObject, *mut PyObject) -> *mut PyObject;
     type Unwinding = unsafe extern "C-unwind" fn(*mut PyObject, *mut PyObject) -> *mut PyObject;
@@ -79,6 +81,8 @@ pub(crate) fn call_until_shutdown<'py>(
         }
     }
 
+    let function = owner.getattr(name)?;
+    let arguments = arguments.into_pyobject(owner.py()).map_err(Into::into)?;
     // If the optimizer saw the declaration, it would assume that nothing unwinds, and remove the guard.
     let declared: Declared = std::hint::black_box(PyObject_CallObject);
     // SAFETY: the two types differ only in whether a call may unwind. The thread is attached, both objects are alive,

@@ -5,6 +5,8 @@ use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
+use crate::os::call_until_shutdown;
+
 macro_rules! fields {
     ($py:expr, $($name:ident: $value:expr),* $(,)?) => {{
         let fields = PyDict::new($py);
@@ -33,7 +35,8 @@ pub(crate) fn value<'py>(
     } else if let Some(number) = value.as_f64() {
         number.into_bound_py_any(py)
     } else {
-        py.import("json")?.call_method1("loads", (value.as_json(),))
+        let json = py.import("json")?;
+        call_until_shutdown(&json, "loads", (value.as_json(),))
     }
 }
 

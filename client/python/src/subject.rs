@@ -8,6 +8,8 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PySet, PyString};
 use smallvec::SmallVec;
 
+use crate::os::call_until_shutdown;
+
 /// Calls `run` with the flag key and the subject. `reported` has the unusable names that were logged.
 #[inline]
 pub(crate) fn with_subject<'py, T>(
@@ -21,7 +23,7 @@ pub(crate) fn with_subject<'py, T>(
         return Ok(result);
     }
     let module = flag.py().import("pennon._subject")?;
-    let plain = module.call_method1("normalize", (flag, key, attributes, reported))?;
+    let plain = call_until_shutdown(&module, "normalize", (flag, key, attributes, reported))?;
     let [flag, key, attributes]: [Bound<'py, PyAny>; 3] = plain.extract()?;
     with_plain_subject(&flag, &key, &attributes, &run)
         .ok_or_else(|| PyTypeError::new_err("the subject could not be converted"))
@@ -56,9 +58,7 @@ pub(crate) fn outcome_id<'a>(
         return Ok(id.into());
     }
     let module = id.py().import("pennon._subject")?;
-    let id: String = module
-        .call_method1("outcome_id", (id, reported))?
-        .extract()?;
+    let id: String = call_until_shutdown(&module, "outcome_id", (id, reported))?.extract()?;
     Ok(id.into())
 }
 

@@ -493,3 +493,42 @@ def test_a_daemon_thread_may_be_inside_the_client_at_exit(start):
         time.sleep(0.05)
     """)
     program.finish()
+
+
+@pytest.mark.parametrize(
+    "setup, work",
+    [
+        ("", "flags.is_enabled('a', Slow())"),
+        ("", "flags.track('buy', 'ada', id=Slow())"),
+        ("json.loads = hang", "flags.get_json('layout', default={})"),
+        ("logging.Logger.warning = hang", "flags.is_enabled('missing')"),
+    ],
+)
+def test_a_daemon_thread_may_run_python_code_in_a_read_at_exit(
+    cluster, start, setup, work
+):
+    cluster.metric("buy")
+    cluster.flag("layout", type="json", variants={"on": {"columns": 3}, "off": {}})
+    program = start(f"""
+        import logging, threading, uuid
+
+        has_begun = threading.Event()
+
+        def hang(*_):
+            if threading.current_thread() is worker:
+                has_begun.set()
+                while True:
+                    time.sleep(0.001)
+
+        class Slow(uuid.UUID):
+            def __init__(self):
+                super().__init__(int=1)
+
+            __str__ = hang
+
+        worker = threading.Thread(target=lambda: {work}, daemon=True)
+        {setup}
+        worker.start()
+        assert has_begun.wait(20)
+    """)
+    program.finish()
