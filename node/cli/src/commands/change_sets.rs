@@ -31,8 +31,9 @@ const PART_BYTES: usize = 2 << 20;
 /// The JSON values and names that a node reads in one review, with its default limits.
 const REVIEW_VALUES_MAX: usize = 2_400_000;
 
-/// By object, the writes of the records of its file.
-pub(crate) type RecordChanges = BTreeMap<ObjectId, Vec<Change>>;
+/// By object, the writes of the records of its file. Each is a [`Change`], kept as text because a plan has them for
+/// every file.
+pub(crate) type RecordChanges = BTreeMap<ObjectId, Vec<Compact>>;
 
 /// One conditional write.
 pub struct Write<'a> {
@@ -388,7 +389,7 @@ impl<'a> ChangeSets<'a> {
             .iter()
             .filter_map(|at| self.records?.get(self.writes[*at].object));
         if let Some(changes) = body.as_array_mut() {
-            changes.extend(records.flatten().map(|record| json!(record)));
+            changes.extend(records.flatten().map(Compact::value));
         }
         body
     }

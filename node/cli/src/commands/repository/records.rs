@@ -25,7 +25,7 @@ pub(super) fn by_object(changes: Vec<Change>) -> Result<RecordChanges, Failure> 
     let mut all = RecordChanges::new();
     for change in changes {
         let object = AppliedFile::subject_or_self(&id_of(&change.object)?);
-        all.entry(object).or_default().push(change);
+        all.entry(object).or_default().push(json!(change).into());
     }
     Ok(all)
 }
@@ -144,7 +144,7 @@ pub(super) async fn seed(context: &CliContext, records: &RecordChanges) -> Resul
         while let Some(changes) =
             rest.next_if(|_| batch.len() < BATCH_RECORDS && bytes < BATCH_BYTES)
         {
-            bytes += json!(changes).to_string().len();
+            bytes += changes.iter().map(|change| change.len()).sum::<usize>();
             batch.extend(changes);
         }
         context.call(ops::PostChanges::new(&json!(batch))).await?;
