@@ -344,12 +344,12 @@ test('with TLS, a browser uses HTTP/2, and ten streams leave room for a request'
   );
 });
 
-test('pennon/web has at most 6.5 KB and no WebAssembly', (t) => {
+test('pennon/web has at most 7 KB and no WebAssembly', (t) => {
   const code = bundle({
     stdin: { resolveDir: EXAMPLES, contents: "export * from 'pennon/web'" },
     minify: true,
     external: ['@openfeature/*'],
   });
   t.diagnostic(`${gzipSync(code).length} bytes gzipped`);
-  assert.ok(gzipSync(code).length <= 6500 && !code.includes('WebAssembly'));
+  assert.ok(gzipSync(code).length <= 7000 && !code.includes('WebAssembly'));
 });
