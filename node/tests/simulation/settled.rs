@@ -69,9 +69,22 @@ async fn delivered_is_incomplete_while_a_reconnecting_client_lacks_the_change() 
     let (cluster, ..) = Cluster::upgraded().await;
     let web = client(&cluster, "n1").await;
     cluster.network.cut("web", true);
-    let receipt = disable(admin(&cluster, &NODES).with_ack(Ack::Delivered)).await;
+    let hurried = admin(&cluster, &NODES).with_timeout(PROMPT);
+    let receipt = disable(hurried.with_ack(Ack::Delivered)).await;
     assert!(is_fresh_and_on(&web));
     assert!(!receipt.complete, "{receipt:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn delivered_outlasts_a_killed_client_with_one_url_or_several() {
+    for hosts in [&NODES[..1], &NODES] {
+        let (cluster, ..) = Cluster::upgraded().await;
+        let web = client(&cluster, "n1").await;
+        cluster.network.cut("web", true);
+        let receipt = disable(admin(&cluster, hosts).with_ack(Ack::Delivered)).await;
+        assert!(receipt.complete, "{hosts:?}: {receipt:?}");
+        assert!(!is_fresh_and_on(&web));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pennon_fleet::streams::delivery::{Awaited, Findings};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::core::Core;
 
@@ -27,9 +27,14 @@ pub(super) async fn delivered<F: Future<Output = Findings>>(
             return (found, false);
         }
         let remaining = found.settled_in(Awaited::Reconnecting, &core.roster).await;
-        // The last round needs time for the members to answer.
-        if remaining.is_zero() || left() <= PAUSE {
-            return (found, remaining.is_zero());
+        if remaining.is_zero() {
+            return (found, true);
+        }
+        // Another round would leave the members no time to answer. A caller with several URLs gives each request a
+        // part of its time, and asks again only if the node has used all of that.
+        if left() <= PAUSE {
+            sleep_until(deadline).await;
+            return (found, false);
         }
         sleep(PAUSE.min(remaining)).await;
     }
