@@ -207,11 +207,12 @@ def test_login_through_a_proxy(tmp_path, keycloak, proxy, tls):
         assert PASSWORD not in node.log()
 
 
-def test_a_wrong_proxy_password_is_explained(tmp_path, keycloak, proxy):
+def test_a_wrong_proxy_password_names_the_proxy_and_stays_secret(tmp_path, keycloak, proxy):
     variables = f"HTTPS_PROXY={proxy.url.replace(PASSWORD, 'wrong-password')}"
     with signing_in(tmp_path, keycloak.proxied, ADMINS, "", variables) as node:
         code, output = node.login("ada")
-        assert code != 0 and re.search(r"\(HTTPS_PROXY\).*failed with 40", output)
+        # tinyproxy answers with 401. The HTTP library names only a 407.
+        assert code != 0 and re.search(r"\(HTTPS_PROXY\).*tunnel error", output)
         assert "wrong-password" not in output + node.log()
 
 
