@@ -75,10 +75,11 @@ pub(super) async fn under_shared_name(
     });
     let mut plan = Plan::default();
     let mut unowned = Vec::new();
-    for mut planned in Merge::new(context, &files, options).run().await? {
+    let add_part = |mut planned: SyncPlan| {
         unowned.extend(planned.unowned.take().unwrap_or_default());
-        plan.add(&files, planned)?;
-    }
+        plan.add(&files, planned)
+    };
+    Merge::new(context, &files, options).run(add_part).await?;
     if let Some(project) = &scope.project
         && plan.files.is_empty()
     {
@@ -126,12 +127,20 @@ impl<'a> Merge<'a> {
     }
 
     /// Merges the files in as few parts as possible, and prints the notes.
-    pub(super) async fn run(mut self) -> Result<Vec<SyncPlan>, Failure> {
-        let mut plans = Vec::new();
+    ///
+    /// It hands over each part's plan at once, because the JSON trees of 100,000 flags take a gigabyte.
+    pub(super) async fn run(
+        mut self,
+        mut add_part: impl FnMut(SyncPlan) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut notes = Vec::new();
         let mut parts = vec![Keys::default()];
         while let Some(keys) = parts.pop() {
             match self.part(keys).await? {
-                Merged::Planned(planned) => plans.push(*planned),
+                Merged::Planned(mut planned) => {
+                    notes.append(&mut planned.notes);
+                    add_part(*planned)?;
+                }
                 Merged::Split([first, second]) => parts.extend([second, first]),
             }
         }
@@ -140,10 +149,10 @@ impl<'a> Merge<'a> {
             let names = some_of(&self.files.ignored, SHOWN_MAX);
             terminal.note(shown(&format!("note: not read: {names}")));
         }
-        for note in plans.iter().flat_map(|planned| &planned.notes) {
+        for note in notes {
             terminal.note(shown(&format!("note: {note}")));
         }
-        Ok(plans)
+        Ok(())
     }
 
     /// Merges the files in a range, unless they have to be split.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use pennon_client::api::{SyncConflict, SyncRequest};
+use pennon_client::api::{SyncConflict, SyncPlan, SyncRequest};
 
 use super::apply::{Conflict, Planned, Run};
 use super::files::Files;
@@ -96,15 +96,16 @@ impl SyncCommand {
         plan.prunes = self.prune;
         plan.cancelled = Some(Vec::new());
         let mut conflicts = Vec::new();
-        for planned in Merge::new(context, &files, options).run().await? {
+        let add_part = |planned: SyncPlan| {
             if let Some(other) = &planned.resembles
                 && !files.exported.is_original()
             {
                 return Err(unconfirmed_rename(name, other));
             }
             conflicts.extend(planned.conflicts.iter().cloned());
-            plan.add(&files, planned)?;
-        }
+            plan.add(&files, planned)
+        };
+        Merge::new(context, &files, options).run(add_part).await?;
         let conflict = (!conflicts.is_empty()).then_some(Conflict::Whole(conflicts));
         Ok((plan, conflict))
     }
