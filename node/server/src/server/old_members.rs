@@ -1,4 +1,4 @@
-//! Stops a node that meets a running member whose release does not support the [floor](floor).
+//! Stops a node that meets a running member whose release does not support the [floor].
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
