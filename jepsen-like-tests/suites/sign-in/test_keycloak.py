@@ -207,7 +207,9 @@ def test_login_through_a_proxy(tmp_path, keycloak, proxy, tls):
         assert PASSWORD not in node.log()
 
 
-def test_a_wrong_proxy_password_names_the_proxy_and_stays_secret(tmp_path, keycloak, proxy):
+def test_a_wrong_proxy_password_names_the_proxy_and_stays_secret(
+    tmp_path, keycloak, proxy
+):
     variables = f"HTTPS_PROXY={proxy.url.replace(PASSWORD, 'wrong-password')}"
     with signing_in(tmp_path, keycloak.proxied, ADMINS, "", variables) as node:
         code, output = node.login("ada")

@@ -5,7 +5,7 @@
 use pennon_raft_store::values::{EventCondition, EventOperator};
 use serde_json::Value;
 
-/// The texts that are numbers, for a backend that has regular expressions. [`number`] accepts the same.
+/// The texts that are numbers, for a backend that has regular expressions. `number` accepts the same.
 pub const NUMBER_PATTERN: &str = r"^-?[0-9]+(\.[0-9]+)?$";
 
 /// What a filter makes of an outcome. The worst result of its conditions holds.

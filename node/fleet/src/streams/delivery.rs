@@ -550,7 +550,7 @@ impl Tracker {
         }
     }
 
-    /// As [`Self::say`], naming only what `query` needs, with the client lists that the caller may lack.
+    /// As `say`, naming only what `query` needs, with the client lists that the caller may lack.
     pub async fn tally(
         &self,
         environment: &EnvironmentKey,
