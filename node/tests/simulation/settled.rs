@@ -87,6 +87,31 @@ async fn delivered_outlasts_a_killed_client_with_one_url_or_several() {
     }
 }
 
+/// A caller with several URLs asks again only if the node has used all the time that it was given.
+#[tokio::test(start_paused = true)]
+async fn delivered_uses_all_its_time_for_a_slow_client_of_a_relay() {
+    let (mut cluster, ..) = Cluster::upgraded().await;
+    let _relay = relays::start_relay(&mut cluster, &MemoryDisk::new(), None).await;
+    let _web = client(&cluster, "relay").await;
+    silence(&cluster, "web", &["relay"]);
+    disable(admin(&cluster, &NODES).with_ack(Ack::Applied)).await;
+
+    // The node asks the relay in rounds. These timeouts end at every point of a round.
+    let timeouts = (1_000..1_300).step_by(5).map(Duration::from_millis);
+    let waits = timeouts.map(|timeout| {
+        let admin = admin(&cluster, &["n0"]).with_timeout(timeout);
+        async move {
+            let began = Instant::now();
+            let receipt = disable(admin.with_ack(Ack::Delivered)).await;
+            assert!(!receipt.complete, "{receipt:?}");
+            let given_ms = timeout.mul_f64(0.9).as_millis();
+            let took_ms = began.elapsed().as_millis();
+            assert!(took_ms >= given_ms, "{took_ms} of {given_ms} ms");
+        }
+    });
+    futures_util::future::join_all(waits).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn it_ends_once_connected_clients_have_the_change() {
     let (cluster, ..) = Cluster::upgraded().await;

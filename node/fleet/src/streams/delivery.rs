@@ -537,7 +537,12 @@ impl Tracker {
         let waits = async {
             loop {
                 let found = inquiry().run(deadline).await;
-                if !found.awaits_relays || Instant::now() + RELAY_PAUSE >= deadline {
+                if !found.awaits_relays {
+                    return found;
+                }
+                // A caller with several URLs asks again only if the node has used all of its time.
+                if Instant::now() + RELAY_PAUSE >= deadline {
+                    tokio::time::sleep_until(deadline).await;
                     return found;
                 }
                 tokio::time::sleep(RELAY_PAUSE).await;
