@@ -24,7 +24,7 @@ use pyo3::types::{PyDict, PySet, PyString};
 
 use crate::live::Live;
 use crate::options::Options;
-use crate::subject::{outcome_id, with_subject};
+use crate::subject::{outcome_id, outcome_value, with_subject};
 use crate::subject_flags::SubjectFlags;
 use crate::task::Task;
 
@@ -204,8 +204,7 @@ impl Flags {
     ) -> PyResult<()> {
         let py = key.py();
         let id = outcome_id(id, &self.reported)?;
-        // The client counts a value that is not finite as dropped.
-        let value = value.map(|value| value.extract().unwrap_or(f64::NAN));
+        let value = value.map(outcome_value);
         with_subject(
             metric,
             key,

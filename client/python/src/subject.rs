@@ -62,6 +62,17 @@ pub(crate) fn outcome_id<'a>(
     Ok(id.into())
 }
 
+/// NaN for what is not a number, because the client counts such an outcome as dropped.
+pub(crate) fn outcome_value(value: &Bound<'_, PyAny>) -> f64 {
+    let is_plain = value.is_exact_instance_of::<PyFloat>() || value.is_exact_instance_of::<PyInt>();
+    let number = match is_plain {
+        true => value.extract(),
+        // For a type such as `Fraction`, this runs Python code.
+        false => call_until_shutdown(value, "__float__", ()).and_then(|number| number.extract()),
+    };
+    number.unwrap_or(f64::NAN)
+}
+
 /// `None` if anything is unusual. No Python code runs before `run`, so nothing can change the dictionary meanwhile.
 ///
 /// It does not return the subject, which is so large that moving it would take a seventh of a read.

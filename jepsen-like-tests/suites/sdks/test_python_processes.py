@@ -500,6 +500,7 @@ def test_a_daemon_thread_may_be_inside_the_client_at_exit(start):
     [
         ("", "flags.is_enabled('a', Slow())"),
         ("", "flags.track('buy', 'ada', id=Slow())"),
+        ("", "flags.track('buy', 'ada', Slow())"),
         ("json.loads = hang", "flags.get_json('layout', default={})"),
         ("logging.Logger.warning = hang", "flags.is_enabled('missing')"),
     ],
@@ -524,7 +525,7 @@ def test_a_daemon_thread_may_run_python_code_in_a_read_at_exit(
             def __init__(self):
                 super().__init__(int=1)
 
-            __str__ = hang
+            __str__ = __float__ = hang
 
         worker = threading.Thread(target=lambda: {work}, daemon=True)
         {setup}
