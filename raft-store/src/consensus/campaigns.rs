@@ -40,7 +40,7 @@ pub(crate) struct Campaigns {
     awaits_call: AtomicBool,
     /// When it was last replaced as the leader.
     replaced_at: Mutex<Option<Instant>>,
-    /// A planted bug: the disk's speed is ignored.
+    /// A planted bug: neither candidates nor voters wait for a slow disk.
     is_hasty: AtomicBool,
 }
 
@@ -62,13 +62,13 @@ impl Campaigns {
     }
 
     pub(crate) fn is_storing_vote(&self) -> bool {
-        self.is_storing_vote.load(Ordering::Relaxed)
+        self.is_storing_vote.load(Ordering::Relaxed) && !self.is_hasty()
     }
 
     /// Notes that a vote, whose write started at `began`, is durable.
     pub(crate) fn on_vote_stored(&self, term: u64, began: Instant) {
         self.is_storing_vote.store(false, Ordering::Relaxed);
-        if cfg!(debug_assertions) && self.is_hasty.load(Ordering::Relaxed) {
+        if self.is_hasty() {
             return;
         }
         // An election stores the candidate's vote, the voter's, and the first entry. A node that campaigns before all
@@ -145,6 +145,10 @@ impl Campaigns {
 
     pub(crate) fn plant_haste(&self) {
         self.is_hasty.store(true, Ordering::Relaxed);
+    }
+
+    fn is_hasty(&self) -> bool {
+        cfg!(debug_assertions) && self.is_hasty.load(Ordering::Relaxed)
     }
 }
 
