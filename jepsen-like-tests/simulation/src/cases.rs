@@ -36,7 +36,7 @@ impl Control {
             ),
             // With fewer candidates or faster syncs, one of the hasty elections succeeds by chance within the bound.
             Control::HastyElections => Parameters {
-                nodes: 5,
+                nodes: 7,
                 ..leader_fails(Disks::AllSlow(3_000), [Fault::Filter(Filter::Outbound)])
             },
             Control::KeepsClients => leader_fails(Disks::Usual, [Fault::Partition(Shape::Apart)]),
